@@ -3,38 +3,18 @@
 package entropy
 
 import (
-	"context"
-	"crypto/ecdh"
-	"crypto/ed25519"
-	"encoding/json"
-	"net/url"
-	"time"
-
 	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/api/analysis"
-	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/api/service"
 )
 
-// Package core.
-
-// Document is entity state that the journal stores as one JSON record.
-//
-// See [core.Document].
-type Document = core.Document
-
 // Duration is a time.Duration that is written as text ("1m30s") in JSON, and read from text or from a number of seconds.
 //
 // See [core.Duration].
 type Duration = core.Duration
-
-// ParseDuration is like time.ParseDuration, but also accepts leading weeks and days: "2w", "1d12h", "1.5d".
-//
-// See [core.ParseDuration].
-func ParseDuration(s string) (time.Duration, error) { return core.ParseDuration(s) }
 
 // Code is the machine-readable class of an Error.
 //
@@ -120,16 +100,7 @@ type Source = core.Source
 // The entity kinds of Entropy's own events.
 //
 // See [core.KindJob].
-const (
-	KindJob    = core.KindJob
-	KindWorker = core.KindWorker
-	KindToken  = core.KindToken
-)
-
-// Entity returns the entity ID "<kind>:<id>".
-//
-// See [core.Entity].
-func Entity(kind, id string) string { return core.Entity(kind, id) }
+const KindJob = core.KindJob
 
 // SplitEntity splits an entity ID of the form "<kind>:<id>" into its two parts.
 //
@@ -140,61 +111,6 @@ func SplitEntity(entity string) (kind, id string) { return core.SplitEntity(enti
 //
 // See [core.Position].
 type Position = core.Position
-
-// Generation returns the number of restores and promotions that preceded an epoch.
-//
-// See [core.Generation].
-func Generation(epoch uint64) uint64 { return core.Generation(epoch) }
-
-// NextGeneration returns the first epoch after a restore or a promotion.
-//
-// See [core.NextGeneration].
-func NextGeneration(epoch uint64) uint64 { return core.NextGeneration(epoch) }
-
-// ParsePosition reads "epoch:seq".
-//
-// See [core.ParsePosition].
-func ParsePosition(s string) (Position, error) { return core.ParsePosition(s) }
-
-// Change is one entity's part of a journal append: its new events and its resulting state.
-//
-// See [core.Change].
-type Change = core.Change
-
-// OperationRecord records a completed operation, so that a retry of it can be detected.
-//
-// See [core.OperationRecord].
-type OperationRecord = core.OperationRecord
-
-// FailoverStatus reports whether another host could take over from the control plane.
-//
-// See [core.FailoverStatus].
-type FailoverStatus = core.FailoverStatus
-
-// StandbyJoin is the body of POST /v1/standby/join: a new standby asks to join a synchronous pair.
-//
-// See [core.StandbyJoin].
-type StandbyJoin = core.StandbyJoin
-
-// StandbyInvitation is the response to a StandbyJoin.
-//
-// See [core.StandbyInvitation].
-type StandbyInvitation = core.StandbyInvitation
-
-// WitnessOrder tells a worker to be the witness of a pair of control planes: the third party that lets them fail over automatically.
-//
-// See [core.WitnessOrder].
-type WitnessOrder = core.WitnessOrder
-
-// StandbyReport is the body of POST /v1/standby/report, the heartbeat of an asynchronous standby.
-//
-// See [core.StandbyReport].
-type StandbyReport = core.StandbyReport
-
-// Gossip holds the settings that workers need to join the control plane's gossip.
-//
-// See [core.Gossip].
-type Gossip = core.Gossip
 
 // JobID names a job.
 //
@@ -211,65 +127,10 @@ type WorkerID = core.WorkerID
 // See [core.AssignmentID].
 type AssignmentID = core.AssignmentID
 
-// MaxIDLength is the longest identifier accepted, in bytes.
-//
-// See [core.MaxIDLength].
-const MaxIDLength = core.MaxIDLength
-
-// ValidateID checks that s is a valid entity ID: a letter or digit, then up to 63 letters, digits, dots, underscores or hyphens.
-//
-// See [core.ValidateID].
-func ValidateID(kind, s string) error { return core.ValidateID(kind, s) }
-
-// Shortened reports whether s could abbreviate a generated ID, as a prefix or suffix of at least eight characters.
-//
-// See [core.Shortened].
-func Shortened(s string) (part, index string, ok bool) { return core.Shortened(s) }
-
 // NewID returns a UUIDv7 (RFC 9562 §5.7): 48 bits of Unix milliseconds, a 12-bit counter that keeps IDs of one process in order, 62 random bits.
 //
 // See [core.NewID].
 func NewID() string { return core.NewID() }
-
-// ValidSHA256 reports whether s is a SHA-256 in lower-case hex.
-//
-// See [core.ValidSHA256].
-func ValidSHA256(s string) bool { return core.ValidSHA256(s) }
-
-// LatencyGrowth is the ratio between adjacent bucket bounds in duration histograms.
-//
-// See [core.LatencyGrowth].
-const LatencyGrowth = core.LatencyGrowth
-
-// LatencyBuckets is the number of buckets: 0 holds everything up to LatencyUnit, the last everything from 30 days on.
-//
-// See [core.LatencyBuckets].
-const LatencyBuckets = core.LatencyBuckets
-
-// LatencyUnit is the upper bound of bucket 0.
-//
-// See [core.LatencyUnit].
-const LatencyUnit = core.LatencyUnit
-
-// LatencyBucket returns the bucket of d: ceil(ln(d / LatencyUnit) / ln LatencyGrowth), limited to 0 ...
-//
-// See [core.LatencyBucket].
-func LatencyBucket(d time.Duration) int { return core.LatencyBucket(d) }
-
-// DurationBuckets is the number of buckets that the analyzer uses.
-//
-// See [core.DurationBuckets].
-const DurationBuckets = core.DurationBuckets
-
-// DurationBucket is like LatencyBucket, but limited to 0 ...
-//
-// See [core.DurationBucket].
-func DurationBucket(d time.Duration) int { return core.DurationBucket(d) }
-
-// FindingPrefix is the type prefix of the analyzer's own events.
-//
-// See [core.FindingPrefix].
-const FindingPrefix = core.FindingPrefix
 
 // Operation makes a mutating call idempotent: calls from one principal with the same ID take effect only once. An empty
 // ID means that the caller will not retry the call.
@@ -293,103 +154,6 @@ type Operation = core.Operation
 //
 // See [core.MaxBatch].
 const MaxBatch = core.MaxBatch
-
-// Role determines what a credential allows.
-//
-// See [core.Role].
-type Role = core.Role
-
-// The roles that a credential can have.
-//
-// See [core.RoleAdmin].
-const (
-	RoleAdmin    = core.RoleAdmin
-	RoleWorker   = core.RoleWorker
-	RoleJoin     = core.RoleJoin
-	RolePerson   = core.RolePerson
-	RoleJob      = core.RoleJob
-	RoleExecutor = core.RoleExecutor
-	RoleProducer = core.RoleProducer
-	RoleSource   = core.RoleSource
-	RoleViewer   = core.RoleViewer
-)
-
-// The access levels of a person, in addition to RoleAdmin (full access) and RoleViewer (read-only access to everything).
-//
-// See [core.RoleOperator].
-const (
-	RoleOperator = core.RoleOperator
-	RoleUser     = core.RoleUser
-)
-
-// Levels lists the access levels that a person can have.
-//
-// See [core.Levels].
-var Levels = core.Levels
-
-// Principal is the authenticated identity of a caller.
-//
-// See [core.Principal].
-type Principal = core.Principal
-
-// WithPrincipal returns a context that carries the caller's identity.
-//
-// See [core.WithPrincipal].
-func WithPrincipal(ctx context.Context, p Principal) context.Context {
-	return core.WithPrincipal(ctx, p)
-}
-
-// PrincipalFrom returns the caller's identity from ctx, or the zero Principal if none is set.
-//
-// See [core.PrincipalFrom].
-func PrincipalFrom(ctx context.Context) Principal { return core.PrincipalFrom(ctx) }
-
-// SessionInfo describes the caller's identity and permissions.
-//
-// See [core.SessionInfo].
-type SessionInfo = core.SessionInfo
-
-// SessionRequest signs a browser in.
-//
-// See [core.SessionRequest].
-type SessionRequest = core.SessionRequest
-
-// LoginCode is a single-use code that signs a browser in.
-//
-// See [core.LoginCode].
-type LoginCode = core.LoginCode
-
-// Problem is the body of an error response: application/problem+json (RFC 9457) with the code and hint of an Error.
-//
-// See [core.Problem].
-type Problem = core.Problem
-
-// OutcomeUnknown is the value of Problem.Outcome for CodeUnknown.
-//
-// See [core.OutcomeUnknown].
-const OutcomeUnknown = core.OutcomeUnknown
-
-// Package jobs.
-
-// ActorState is a value that an actor saves, together with the last message and the last child's end that the value reflects.
-//
-// See [jobs.ActorState].
-type ActorState = jobs.ActorState
-
-// EndQuery selects an actor's descendants that have ended.
-//
-// See [jobs.EndQuery].
-type EndQuery = jobs.EndQuery
-
-// EndPage lists jobs in the order in which the journal recorded their ends.
-//
-// See [jobs.EndPage].
-type EndPage = jobs.EndPage
-
-// StateService keeps what an actor needs to continue in its next attempt.
-//
-// See [jobs.StateService].
-type StateService = jobs.StateService
 
 // ArraySpec turns a submission into an array, with one member job for each index or line. The array has its own job
 // ID, which refers to all members. Member k has the ID "ID.k". Its environment contains ENTROPY_INDEX and, with Lines,
@@ -418,107 +182,25 @@ type StateService = jobs.StateService
 //	go doc api/jobs.ArraySpec
 type ArraySpec = jobs.ArraySpec
 
-// Limits of arrays.
-//
-// See [jobs.MaxLargeArray].
-const (
-	MaxLargeArray  = jobs.MaxLargeArray
-	MaxArray       = jobs.MaxArray
-	ArrayPiece     = jobs.ArrayPiece
-	MaxGroup       = jobs.MaxGroup
-	MaxGroupSize   = jobs.MaxGroupSize
-	DefaultReplace = jobs.DefaultReplace
-)
-
-// The environment variables of an array member.
-//
-// See [jobs.EnvIndex].
-const (
-	EnvIndex = jobs.EnvIndex
-	EnvLine  = jobs.EnvLine
-)
-
 // MemberID returns the ID of a member of an array.
 //
 // See [jobs.MemberID].
 func MemberID(of JobID, index int) JobID { return jobs.MemberID(of, index) }
-
-// Array is the record from which the members of an array are created.
-//
-// See [jobs.Array].
-type Array = jobs.Array
-
-// KindArray is the entity kind of an Array.
-//
-// See [jobs.KindArray].
-const (
-	KindArray      = jobs.KindArray
-	ArraySubmitted = jobs.ArraySubmitted
-	ArrayChanged   = jobs.ArrayChanged
-	ArraySchema    = jobs.ArraySchema
-)
-
-// ArrayTally counts the members of an array by state.
-//
-// See [jobs.ArrayTally].
-type ArrayTally = jobs.ArrayTally
-
-// ArraySummary holds the extra fields of a Job that represents an array.
-//
-// See [jobs.ArraySummary].
-type ArraySummary = jobs.ArraySummary
-
-// ParseDependency reads "JOB", "JOB:failure" or "JOB:end".
-//
-// See [jobs.ParseDependency].
-func ParseDependency(s string) (Dependency, error) { return jobs.ParseDependency(s) }
 
 // ArrayMember identifies a job's position in an array.
 //
 // See [jobs.ArrayMember].
 type ArrayMember = jobs.ArrayMember
 
-// EnvLiteral is an optional variable of an array's template.
-//
-// See [jobs.EnvLiteral].
-const EnvLiteral = jobs.EnvLiteral
-
 // Param is a named parameter of an array.
 //
 // See [jobs.Param].
 type Param = jobs.Param
 
-// ParseArray reads the indexes of an array as Slurm writes them: a comma-separated list of indexes ("7"), ranges ("0-99") and ranges with a step ("0-99:10"), optionally followed by "%N" for at most N members running at a time.
-//
-// See [jobs.ParseArray].
-func ParseArray(s string) (*ArraySpec, error) { return jobs.ParseArray(s) }
-
-// ArrayRest represents the members of a large array that have not been created as jobs yet.
-//
-// See [jobs.ArrayRest].
-type ArrayRest = jobs.ArrayRest
-
-// LabelRetryOf is the label of every retry of an array or of one of its members.
-//
-// See [jobs.LabelRetryOf].
-const LabelRetryOf = jobs.LabelRetryOf
-
-// ArrayRetries is the status of an array with each unsuccessful member replaced by its retry.
-//
-// See [jobs.ArrayRetries].
-type ArrayRetries = jobs.ArrayRetries
-
 // RetryChanges overrides parts of the spec in the jobs that a retry creates.
 //
 // See [jobs.RetryChanges].
 type RetryChanges = jobs.RetryChanges
-
-// SubmittedDependencies returns a job's dependencies as they were submitted.
-//
-// See [jobs.SubmittedDependencies].
-func SubmittedDependencies(followed []Dependency) (submitted []Dependency) {
-	return jobs.SubmittedDependencies(followed)
-}
 
 // Artifact is a content-addressed file that a job produced.
 //
@@ -530,204 +212,10 @@ type Artifact = jobs.Artifact
 // See [jobs.ArtifactQuery].
 type ArtifactQuery = jobs.ArtifactQuery
 
-// Values of JobSpec.ArtifactsOn.
-//
-// See [jobs.ArtifactsAlways].
-const (
-	ArtifactsAlways    = jobs.ArtifactsAlways
-	ArtifactsOnSuccess = jobs.ArtifactsOnSuccess
-)
-
-// ArtifactPattern is a parsed shell-style glob that selects the files to keep from a job.
-//
-// See [jobs.ArtifactPattern].
-type ArtifactPattern = jobs.ArtifactPattern
-
-// PatternElement is the part of a pattern that matches the name of one file or directory, or, as "**", any number of directories.
-//
-// See [jobs.PatternElement].
-type PatternElement = jobs.PatternElement
-
-// ArtifactPatterns parses one entry of JobSpec.Artifacts into one pattern per brace alternative.
-//
-// See [jobs.ArtifactPatterns].
-func ArtifactPatterns(glob string) ([]ArtifactPattern, error) { return jobs.ArtifactPatterns(glob) }
-
-// Registration is the request with which a worker's agent registers with the control plane.
-//
-// See [jobs.Registration].
-type Registration = jobs.Registration
-
 // Held is an assignment that a worker holds.
 //
 // See [jobs.Held].
 type Held = jobs.Held
-
-// Phase is the work that a worker does for an assignment before or after its program runs.
-//
-// See [jobs.Phase].
-type Phase = jobs.Phase
-
-// The phases before and after the program runs.
-//
-// See [jobs.PhaseInputs].
-const (
-	PhaseInputs = jobs.PhaseInputs
-	PhaseSetup  = jobs.PhaseSetup
-	PhaseReady  = jobs.PhaseReady
-	PhaseFiles  = jobs.PhaseFiles
-	PhaseSent   = jobs.PhaseSent
-)
-
-// Registered is the response to a Registration.
-//
-// See [jobs.Registered].
-type Registered = jobs.Registered
-
-// HeldVerdict tells a worker what to do with an assignment that it still holds.
-//
-// See [jobs.HeldVerdict].
-type HeldVerdict = jobs.HeldVerdict
-
-// ClaimRequest is a worker's request for new assignments.
-//
-// See [jobs.ClaimRequest].
-type ClaimRequest = jobs.ClaimRequest
-
-// ClaimReply is the response to a ClaimRequest.
-//
-// See [jobs.ClaimReply].
-type ClaimReply = jobs.ClaimReply
-
-// Assignment gives one attempt of a job to a worker.
-//
-// See [jobs.Assignment].
-type Assignment = jobs.Assignment
-
-// AckRequest is the request with which a worker acknowledges (ACKs) assignments that it will run.
-//
-// See [jobs.AckRequest].
-type AckRequest = jobs.AckRequest
-
-// RefuseRequest returns assignments that the worker has not ACKed.
-//
-// See [jobs.RefuseRequest].
-type RefuseRequest = jobs.RefuseRequest
-
-// Refusal explains why a worker will not run an assignment.
-//
-// See [jobs.Refusal].
-type Refusal = jobs.Refusal
-
-// ItemResult is the outcome of one item of a batch.
-//
-// See [jobs.ItemResult].
-type ItemResult = jobs.ItemResult
-
-// CompleteRequest reports ended assignments.
-//
-// See [jobs.CompleteRequest].
-type CompleteRequest = jobs.CompleteRequest
-
-// Completion is a worker's report of how an assignment ended.
-//
-// See [jobs.Completion].
-type Completion = jobs.Completion
-
-// Attachment holds a job's complete output and artifacts, sent inline with its Completion.
-//
-// See [jobs.Attachment].
-type Attachment = jobs.Attachment
-
-// Outcome is the result of an assignment, as reported by the worker.
-//
-// See [jobs.Outcome].
-type Outcome = jobs.Outcome
-
-// The outcomes of an assignment.
-//
-// See [jobs.OutcomeSucceeded].
-const (
-	OutcomeSucceeded = jobs.OutcomeSucceeded
-	OutcomeFailed    = jobs.OutcomeFailed
-	OutcomeStopped   = jobs.OutcomeStopped
-)
-
-// Verdict is the control plane's decision about an assignment.
-//
-// See [jobs.Verdict].
-type Verdict = jobs.Verdict
-
-// The verdicts.
-//
-// See [jobs.VerdictAccepted].
-const (
-	VerdictAccepted   = jobs.VerdictAccepted
-	VerdictSuperseded = jobs.VerdictSuperseded
-	VerdictRefused    = jobs.VerdictRefused
-	VerdictReupload   = jobs.VerdictReupload
-	VerdictRetry      = jobs.VerdictRetry
-	VerdictNotFound   = jobs.VerdictNotFound
-	VerdictKeep       = jobs.VerdictKeep
-	VerdictReattached = jobs.VerdictReattached
-	VerdictReport     = jobs.VerdictReport
-	VerdictStop       = jobs.VerdictStop
-)
-
-// CompletionReply is the response to one completion.
-//
-// See [jobs.CompletionReply].
-type CompletionReply = jobs.CompletionReply
-
-// ArtifactUpload identifies a chunk of an artifact that is being uploaded.
-//
-// See [jobs.ArtifactUpload].
-type ArtifactUpload = jobs.ArtifactUpload
-
-// LogUpload identifies a chunk of a job's output.
-//
-// See [jobs.LogUpload].
-type LogUpload = jobs.LogUpload
-
-// LeaveRequest announces that a worker's agent is shutting down.
-//
-// See [jobs.LeaveRequest].
-type LeaveRequest = jobs.LeaveRequest
-
-// Heartbeat reports that a worker is alive.
-//
-// See [jobs.Heartbeat].
-type Heartbeat = jobs.Heartbeat
-
-// ClockReading is the wall clock of a worker's machine.
-//
-// See [jobs.ClockReading].
-type ClockReading = jobs.ClockReading
-
-// HeartbeatReply answers a heartbeat.
-//
-// See [jobs.HeartbeatReply].
-type HeartbeatReply = jobs.HeartbeatReply
-
-// DirectivesRequest is a worker's long poll for a change in its Directives.
-//
-// See [jobs.DirectivesRequest].
-type DirectivesRequest = jobs.DirectivesRequest
-
-// Directives holds all of the control plane's current instructions for a worker.
-//
-// See [jobs.Directives].
-type Directives = jobs.Directives
-
-// SaveDirective asks that member 0 of a multi-node job be sent its checkpoint signal, once, because the worker of another member is being evacuated.
-//
-// See [jobs.SaveDirective].
-type SaveDirective = jobs.SaveDirective
-
-// StopDirective tells a worker to stop an assignment's processes with SIGTERM and, after the grace period, SIGKILL.
-//
-// See [jobs.StopDirective].
-type StopDirective = jobs.StopDirective
 
 // Batch makes a job behave like a Slurm batch job: it runs in the submitter's directory, writes its output to files there, and gets srun and the SLURM_ environment variables.
 //
@@ -738,31 +226,6 @@ type Batch = jobs.Batch
 //
 // See [jobs.Directory].
 type Directory = jobs.Directory
-
-// LabelBatch is the label of workers that run jobs with Batch; its value is "yes".
-//
-// See [jobs.LabelBatch].
-const LabelBatch = jobs.LabelBatch
-
-// BatchService prepares the submission of a job with Batch.
-//
-// See [jobs.BatchService].
-type BatchService = jobs.BatchService
-
-// DirectoryProbe asks whether a job can run in a directory.
-//
-// See [jobs.DirectoryProbe].
-type DirectoryProbe = jobs.DirectoryProbe
-
-// DirectoryReport is the answer to a DirectoryProbe.
-//
-// See [jobs.DirectoryReport].
-type DirectoryReport = jobs.DirectoryReport
-
-// DirectoryAccess is one worker's answer to a DirectoryProbe.
-//
-// See [jobs.DirectoryAccess].
-type DirectoryAccess = jobs.DirectoryAccess
 
 // Verb is the operation that a BulkRequest applies to each job.
 //
@@ -780,11 +243,6 @@ const (
 	VerbPrioritize = jobs.VerbPrioritize
 )
 
-// Verbs lists every verb.
-//
-// See [jobs.Verbs].
-var Verbs = jobs.Verbs
-
 // BulkRequest applies one operation to many jobs.
 //
 // See [jobs.BulkRequest].
@@ -794,11 +252,6 @@ type BulkRequest = jobs.BulkRequest
 //
 // See [jobs.BulkReply].
 type BulkReply = jobs.BulkReply
-
-// BulkItem is the outcome for one job.
-//
-// See [jobs.BulkItem].
-type BulkItem = jobs.BulkItem
 
 // JobFilter selects jobs. Zero fields select all.
 //
@@ -851,303 +304,25 @@ type JobFilter = jobs.JobFilter
 // See [jobs.CheckpointPolicy].
 type CheckpointPolicy = jobs.CheckpointPolicy
 
-// Limits on checkpoints.
-//
-// See [jobs.DefaultCheckpointsKept].
-const (
-	DefaultCheckpointsKept = jobs.DefaultCheckpointsKept
-	MaxCheckpointsKept     = jobs.MaxCheckpointsKept
-	DefaultCheckpointSize  = jobs.DefaultCheckpointSize
-	MaxCheckpointSize      = jobs.MaxCheckpointSize
-	MaxCheckpointFiles     = jobs.MaxCheckpointFiles
-	MaxCheckpointPack      = jobs.MaxCheckpointPack
-	MaxCheckpointManifest  = jobs.MaxCheckpointManifest
-)
-
-// Checkpoint is a saved state of a job.
-//
-// See [jobs.Checkpoint].
-type Checkpoint = jobs.Checkpoint
-
-// CheckpointPart identifies a content-addressed checkpoint object: a pack of chunks or a manifest.
-//
-// See [jobs.CheckpointPart].
-type CheckpointPart = jobs.CheckpointPart
-
-// CheckpointUpload identifies a checkpoint part that is being uploaded.
-//
-// See [jobs.CheckpointUpload].
-type CheckpointUpload = jobs.CheckpointUpload
-
-// CheckpointOffer announces a checkpoint before its upload, or reports why the worker will not save it.
-//
-// See [jobs.CheckpointOffer].
-type CheckpointOffer = jobs.CheckpointOffer
-
-// CheckpointCommit makes an uploaded checkpoint the job's latest.
-//
-// See [jobs.CheckpointCommit].
-type CheckpointCommit = jobs.CheckpointCommit
-
-// CheckpointReply answers a CheckpointCommit.
-//
-// See [jobs.CheckpointReply].
-type CheckpointReply = jobs.CheckpointReply
-
-// ShardAdvice tells a member of a multi-node job what to do with its shard of a step.
-//
-// See [jobs.ShardAdvice].
-type ShardAdvice = jobs.ShardAdvice
-
-// Values of ShardAdvice.State.
-//
-// See [jobs.ShardEarly].
-const (
-	ShardEarly  = jobs.ShardEarly
-	ShardWanted = jobs.ShardWanted
-	ShardStored = jobs.ShardStored
-	ShardWhole  = jobs.ShardWhole
-	ShardVoid   = jobs.ShardVoid
-)
-
-// CheckpointService is the part of WorkerService that handles checkpoints.
-//
-// See [jobs.CheckpointService].
-type CheckpointService = jobs.CheckpointService
-
-// CheckpointArchiver is implemented by services from which checkpoints can be downloaded.
-//
-// See [jobs.CheckpointArchiver].
-type CheckpointArchiver = jobs.CheckpointArchiver
-
-// CheckpointManifest lists the content of a checkpoint.
-//
-// See [jobs.CheckpointManifest].
-type CheckpointManifest = jobs.CheckpointManifest
-
-// CheckpointFormat is the version of the manifest format.
-//
-// See [jobs.CheckpointFormat].
-const CheckpointFormat = jobs.CheckpointFormat
-
-// CheckpointDir is a subdirectory of a checkpoint.
-//
-// See [jobs.CheckpointDir].
-type CheckpointDir = jobs.CheckpointDir
-
-// CheckpointFile is one regular file of a checkpoint.
-//
-// See [jobs.CheckpointFile].
-type CheckpointFile = jobs.CheckpointFile
-
-// Chunk locates a range of a file's bytes in a pack.
-//
-// See [jobs.Chunk].
-type Chunk = jobs.Chunk
-
-// ChunkList is a list of chunks, encoded in chunkSize bytes each.
-//
-// See [jobs.ChunkList].
-type ChunkList = jobs.ChunkList
-
-// DecodeCheckpointManifest parses and validates an encoded manifest, or returns CodeInvalid.
-//
-// See [jobs.DecodeCheckpointManifest].
-func DecodeCheckpointManifest(b []byte) (*CheckpointManifest, error) {
-	return jobs.DecodeCheckpointManifest(b)
-}
-
-// LabelSignals is the label of workers that can signal running jobs; its value is "yes".
-//
-// See [jobs.LabelSignals].
-const LabelSignals = jobs.LabelSignals
-
-// SaveSchedule reports how often a worker asks a running job to save, and why.
-//
-// See [jobs.SaveSchedule].
-type SaveSchedule = jobs.SaveSchedule
-
-// Device is a worker's GPU, or a MIG instance of one.
-//
-// See [jobs.Device].
-type Device = jobs.Device
-
-// OccupiedLimit is the Device.Occupied at which a device gets no jobs.
-//
-// See [jobs.OccupiedLimit].
-const OccupiedLimit = jobs.OccupiedLimit
-
-// MaxDevices bounds Worker.Devices.
-//
-// See [jobs.MaxDevices].
-const MaxDevices = jobs.MaxDevices
-
-// Editor changes unfinished jobs.
-//
-// See [jobs.Editor].
-type Editor = jobs.Editor
-
 // EditRequest describes an edit.
 //
 // See [jobs.EditRequest].
 type EditRequest = jobs.EditRequest
-
-// EditResult is the outcome of an edit.
-//
-// See [jobs.EditResult].
-type EditResult = jobs.EditResult
 
 // SpecChange is a partial change of a JobSpec.
 //
 // See [jobs.SpecChange].
 type SpecChange = jobs.SpecChange
 
-// MaxEvacuation is the maximum time limit for an evacuation.
-//
-// See [jobs.MaxEvacuation].
-const MaxEvacuation = jobs.MaxEvacuation
-
-// EvacuationOrder is an operator's request to evacuate a worker, in the form that is sent to the worker.
-//
-// See [jobs.EvacuationOrder].
-type EvacuationOrder = jobs.EvacuationOrder
-
-// Evacuation is a worker's report on its evacuation.
-//
-// See [jobs.Evacuation].
-type Evacuation = jobs.Evacuation
-
-// EvacuatedJob is the outcome of an evacuation for one job, so far.
-//
-// See [jobs.EvacuatedJob].
-type EvacuatedJob = jobs.EvacuatedJob
-
-// EvacuatedState is the progress of one job's evacuation.
-//
-// See [jobs.EvacuatedState].
-type EvacuatedState = jobs.EvacuatedState
-
-// The states of a job in an evacuation.
-//
-// See [jobs.EvacuatedRunning].
-const (
-	EvacuatedRunning    = jobs.EvacuatedRunning
-	EvacuatedOnDisk     = jobs.EvacuatedOnDisk
-	EvacuatedFinished   = jobs.EvacuatedFinished
-	EvacuatedHandedBack = jobs.EvacuatedHandedBack
-	EvacuatedUnsaved    = jobs.EvacuatedUnsaved
-)
-
 // Explanation describes why a job is in its current state and how to unblock it.
 //
 // See [jobs.Explanation].
 type Explanation = jobs.Explanation
 
-// Hurdle is one reason why a job cannot run or make progress.
-//
-// See [jobs.Hurdle].
-type Hurdle = jobs.Hurdle
-
-// The Hurdle codes that follow from a job's own state.
-//
-// See [jobs.HurdleHeld].
-const (
-	HurdleHeld       = jobs.HurdleHeld
-	HurdleNotBefore  = jobs.HurdleNotBefore
-	HurdleDependency = jobs.HurdleDependency
-	HurdleNotAcked   = jobs.HurdleNotAcked
-	HurdleBackoff    = jobs.HurdleBackoff
-	HurdleRetrySlot  = jobs.HurdleRetrySlot
-	HurdleLost       = jobs.HurdleLost
-	HurdleCancel     = jobs.HurdleCancel
-	HurdlePreempt    = jobs.HurdlePreempt
-	HurdleEvacuation = jobs.HurdleEvacuation
-	HurdleStuck      = jobs.HurdleStuck
-	HurdleFailed     = jobs.HurdleFailed
-	HurdleCanceled   = jobs.HurdleCanceled
-)
-
-// Grouped reports whether subs must be accepted or refused as a whole.
-//
-// See [jobs.Grouped].
-func Grouped(subs []Submission) bool { return jobs.Grouped(subs) }
-
-// GroupJob is one job of a Group.
-//
-// See [jobs.GroupJob].
-type GroupJob = jobs.GroupJob
-
-// Group is a batch that is accepted or refused atomically, with its arrays expanded into members.
-//
-// See [jobs.Group].
-type Group = jobs.Group
-
-// NewGroup validates submissions, which must have IDs, and expands their arrays.
-//
-// See [jobs.NewGroup].
-func NewGroup(subs []Submission, principal string, now time.Time) (*Group, error) {
-	return jobs.NewGroup(subs, principal, now)
-}
-
-// MemberRange returns the lowest and the highest index of an array's members.
-//
-// See [jobs.MemberRange].
-func MemberRange(a *ArraySpec) (first, last int) { return jobs.MemberRange(a) }
-
-// Standing is the status of a job or array that other jobs depend on.
-//
-// See [jobs.Standing].
-type Standing = jobs.Standing
-
-// Settlement evaluates a job's dependencies.
-//
-// See [jobs.Settlement].
-func Settlement(after []Dependency, at map[JobID]Standing) Settle { return jobs.Settlement(after, at) }
-
 // Here makes a job run in the submitter's directory on a worker that shares it.
 //
 // See [jobs.Here].
 type Here = jobs.Here
-
-// History is a timeline, for display, of the attempts that each worker ran.
-//
-// See [jobs.History].
-type History = jobs.History
-
-// WorkerHistory is the timeline of one worker.
-//
-// See [jobs.WorkerHistory].
-type WorkerHistory = jobs.WorkerHistory
-
-// Stint is one bar of a timeline: an attempt, or several consecutive short ones.
-//
-// See [jobs.Stint].
-type Stint = jobs.Stint
-
-// Absence is a period in which a worker or the control plane was unavailable.
-//
-// See [jobs.Absence].
-type Absence = jobs.Absence
-
-// MaxHistory is how far back a History goes.
-//
-// See [jobs.MaxHistory].
-const MaxHistory = jobs.MaxHistory
-
-// Waiting summarizes the jobs that are waiting for the same reason.
-//
-// See [jobs.Waiting].
-type Waiting = jobs.Waiting
-
-// WaitingList lists the reasons why jobs are waiting, most common first.
-//
-// See [jobs.WaitingList].
-type WaitingList = jobs.WaitingList
-
-// Rates counts job submissions and outcomes in a time window that ends now.
-//
-// See [jobs.Rates].
-type Rates = jobs.Rates
 
 // JobSpec describes a job to run. Only an Editor changes it later. Either Command or Handler is set, except that a job
 // with an Image may omit the command.
@@ -1193,7 +368,7 @@ type Rates = jobs.Rates
 //		Console    *Console          // nil unless the job is interactive
 //		Batch      *Batch            // nil unless submitted with sbatch
 //		Here       *Here             // nil unless submitted with --here
-//		Pool       *Pool             // nil unless it is a call of a Python pool with reuse
+//		Pool       *jobs.Pool        // nil unless it is a call of a Python pool with reuse
 //
 //		// Git is like Tree.Git, for the directory of a job that has Batch or Here but no project.
 //		Git string
@@ -1203,7 +378,7 @@ type Rates = jobs.Rates
 //		// children. It may also send to its owner's other actors in the tenant. It implies Actor.
 //		Persistent bool
 //		// Named is the address of an actor that runs in turns. Only the control plane sets it, along with Actor and Persistent.
-//		Named *ActorName
+//		Named *jobs.ActorName
 //
 //		Retry      RetryPolicy // how often and how soon the job runs again after a failure
 //		Disconnect Disconnect  // what happens when the worker loses contact with the control plane
@@ -1247,38 +422,10 @@ type JobSpec = jobs.JobSpec
 //	go doc api/jobs.Dependency
 type Dependency = jobs.Dependency
 
-// Values of Dependency.On.
-//
-// See [jobs.OnSuccess].
-const (
-	OnSuccess = jobs.OnSuccess
-	OnEnd     = jobs.OnEnd
-	OnFailure = jobs.OnFailure
-)
-
 // Input is one file shipped with a job, addressed by its content.
 //
 // See [jobs.Input].
 type Input = jobs.Input
-
-// Limits on a JobSpec.
-//
-// See [jobs.MaxArgs].
-const (
-	MaxArgs           = jobs.MaxArgs
-	MaxCommandSize    = jobs.MaxCommandSize
-	MaxPayload        = jobs.MaxPayload
-	MaxImage          = jobs.MaxImage
-	MaxLabels         = jobs.MaxLabels
-	MaxGlobs          = jobs.MaxGlobs
-	MaxInputs         = jobs.MaxInputs
-	MaxAfter          = jobs.MaxAfter
-	MinPriority       = jobs.MinPriority
-	MaxPriority       = jobs.MaxPriority
-	DefaultQueue      = jobs.DefaultQueue
-	DefaultTenant     = jobs.DefaultTenant
-	DefaultAckTimeout = jobs.DefaultAckTimeout
-)
 
 // Reason is the reason why a job failed or an attempt ended.
 //
@@ -1321,19 +468,19 @@ const (
 //		SpecHash  string  // identifies the submitted spec, to detect a repeated submission
 //		Principal string  // the user or token that submitted it
 //
-//		Edits     []SpecEdit // oldest first
-//		Submitted *JobSpec   // the spec before the first edit; nil without edits
+//		Edits     []jobs.SpecEdit // oldest first
+//		Submitted *JobSpec        // the spec before the first edit; nil without edits
 //
-//		Lineage *Lineage              // its parent and ancestors; nil unless a job submitted it
-//		Mailbox *Mailbox              // an actor's message counts; nil before its first message
+//		Lineage *jobs.Lineage         // its parent and ancestors; nil unless a job submitted it
+//		Mailbox *jobs.Mailbox         // an actor's message counts; nil before its first message
 //		Actor   *actorlog.ActorRecord // the record of an actor's saved state and timers, or nil
 //
-//		Array    *ArraySummary // set only if the job represents an array; see Array.Job
-//		Progress *Progress     // a running job's latest progress, or nil; not persisted
+//		Array    *jobs.ArraySummary // set only if the job represents an array; see Array.Job
+//		Progress *jobs.Progress     // a running job's latest progress, or nil; not persisted
 //
-//		SaveSchedule *SaveSchedule // set for a running job that is asked to save checkpoints; not persisted
-//		Activity     *Activity     // recent resource usage and notices, or nil; not persisted
-//		Expected     *Expected     // estimate from similar jobs; nil without enough history or once ended; not persisted
+//		SaveSchedule *jobs.SaveSchedule // set for a running job that is asked to save checkpoints; not persisted
+//		Activity     *jobs.Activity     // recent resource usage and notices, or nil; not persisted
+//		Expected     *jobs.Expected     // estimate from similar jobs; nil without enough history or once ended; not persisted
 //
 //		Blocked          bool // some dependencies in Spec.After have not ended
 //		PriorityNow      *int // overrides Spec.Priority; set by Service.Prioritize
@@ -1348,7 +495,7 @@ const (
 //		LossOn   []WorkerID // the distinct workers on which the counted losses occurred
 //		Excluded []WorkerID // workers that refused the job or failed while running it
 //
-//		Lease     *Lease       // the live assignment, if any
+//		Lease     *jobs.Lease  // the live assignment, if any
 //		LastAcked AssignmentID // the newest assignment that was ACKed, or that needed no ACK and was lost
 //		Attempts  []Attempt    // the newest MaxAttemptsKept, oldest first
 //
@@ -1357,8 +504,8 @@ const (
 //		Artifacts []Artifact      // the files that the job produced; read them with Service.OpenArtifact
 //		Result    json.RawMessage // what a Go handler or a pool's call returned, at most MaxResult bytes
 //
-//		Checkpoints       []Checkpoint // most recent checkpoints, oldest first; cleared on success
-//		CheckpointRefused string       // reason for the first refusal since the last saved checkpoint
+//		Checkpoints       []jobs.Checkpoint // most recent checkpoints, oldest first; cleared on success
+//		CheckpointRefused string            // reason for the first refusal since the last saved checkpoint
 //
 //		// FilesDeletedAt is when the job's files were deleted on request. The job still lists them.
 //		FilesDeletedAt *time.Time
@@ -1375,120 +522,33 @@ const (
 //	go doc api/jobs.Job
 type Job = jobs.Job
 
-// Lease is the time-bounded right of one worker to run one attempt.
-//
-// See [jobs.Lease].
-type Lease = jobs.Lease
-
 // Attempt records one assignment of a job and its outcome.
 //
 // See [jobs.Attempt].
 type Attempt = jobs.Attempt
-
-// AttemptEnd is the way in which an attempt ended.
-//
-// See [jobs.AttemptEnd].
-type AttemptEnd = jobs.AttemptEnd
 
 // The ways in which an attempt can end.
 //
 // See [jobs.EndSucceeded].
 const (
 	EndSucceeded = jobs.EndSucceeded
-	EndFailed    = jobs.EndFailed
 	EndLost      = jobs.EndLost
-	EndReleased  = jobs.EndReleased
-	EndPreempted = jobs.EndPreempted
-	EndCanceled  = jobs.EndCanceled
-	EndSnoozed   = jobs.EndSnoozed
 )
-
-// See [jobs.MaxAttemptsKept].
-const (
-	MaxAttemptsKept = jobs.MaxAttemptsKept
-	MaxResult       = jobs.MaxResult
-	MaxMessage      = jobs.MaxMessage
-	MaxNotes        = jobs.MaxNotes
-	MaxJobArtifacts = jobs.MaxJobArtifacts
-)
-
-// DecodeJob rebuilds a job from what EncodeRecord and EncodeSpec returned.
-//
-// See [jobs.DecodeJob].
-func DecodeJob(record, spec []byte) (*Job, error) { return jobs.DecodeJob(record, spec) }
 
 // JobAttrs is the payload of job events.
 //
 // See [jobs.JobAttrs].
 type JobAttrs = jobs.JobAttrs
 
-// Cause is the reason why a lease ended without a completion.
-//
-// See [jobs.Cause].
-type Cause = jobs.Cause
-
 // The reasons why a lease can end without a completion.
 //
-// See [jobs.CauseLeaseExpired].
-const (
-	CauseLeaseExpired = jobs.CauseLeaseExpired
-	CauseWorkerLost   = jobs.CauseWorkerLost
-	CauseRebooted     = jobs.CauseRebooted
-	CauseForgotten    = jobs.CauseForgotten
-	CauseNoAck        = jobs.CauseNoAck
-	CauseRefused      = jobs.CauseRefused
-	CauseTransient    = jobs.CauseTransient
-	CauseReturned     = jobs.CauseReturned
-	CauseContract     = jobs.CauseContract
-	CauseOutage       = jobs.CauseOutage
-	CauseProgress     = jobs.CauseProgress
-	CauseWorkerError  = jobs.CauseWorkerError
-	CauseBadWorker    = jobs.CauseBadWorker
-	CauseStuck        = jobs.CauseStuck
-	CauseRequeue      = jobs.CauseRequeue
-)
-
-// LocalPath reports whether p is a clean, relative, slash-separated path that does not escape its base directory.
-//
-// See [jobs.LocalPath].
-func LocalPath(p string) bool { return jobs.LocalPath(p) }
+// See [jobs.CauseReturned].
+const CauseReturned = jobs.CauseReturned
 
 // Disconnect is the policy for a job whose worker loses contact with the control plane.
 //
 // See [jobs.Disconnect].
 type Disconnect = jobs.Disconnect
-
-// Values of Disconnect.
-//
-// See [jobs.DisconnectContinue].
-const (
-	DisconnectContinue = jobs.DisconnectContinue
-	DisconnectStop     = jobs.DisconnectStop
-	LateAccept         = jobs.LateAccept
-	LateDiscard        = jobs.LateDiscard
-)
-
-// Reassign makes a lost job available to other workers without waiting any longer for its worker to reconnect.
-//
-// See [jobs.Reassign].
-type Reassign = jobs.Reassign
-
-// SecretFile is the prefix of a reference to a file on the worker, as in file:/etc/lab/hf.token.
-//
-// See [jobs.SecretFile].
-const SecretFile = jobs.SecretFile
-
-// LabelSecrets is the label of workers that support secrets; its value is "yes".
-//
-// See [jobs.LabelSecrets].
-const LabelSecrets = jobs.LabelSecrets
-
-// See [jobs.MaxSecret].
-const (
-	MaxSecret        = jobs.MaxSecret
-	MaxJobSecrets    = jobs.MaxJobSecrets
-	MaxTenantSecrets = jobs.MaxTenantSecrets
-)
 
 // State is the lifecycle state of a job.
 //
@@ -1519,520 +579,21 @@ var States = jobs.States
 //
 // See [jobs.JobSubmitted].
 const (
-	JobSubmitted         = jobs.JobSubmitted
-	JobEligible          = jobs.JobEligible
-	JobAssigned          = jobs.JobAssigned
-	JobStarted           = jobs.JobStarted
-	JobReleased          = jobs.JobReleased
-	JobLost              = jobs.JobLost
-	JobRetrying          = jobs.JobRetrying
-	JobReattached        = jobs.JobReattached
-	JobAttemptFailed     = jobs.JobAttemptFailed
-	JobPreempted         = jobs.JobPreempted
-	JobRequeued          = jobs.JobRequeued
-	JobSnoozed           = jobs.JobSnoozed
-	JobSlept             = jobs.JobSlept
-	JobSucceeded         = jobs.JobSucceeded
-	JobFailed            = jobs.JobFailed
-	JobCanceled          = jobs.JobCanceled
-	JobCancelRequested   = jobs.JobCancelRequested
-	JobPreemptRequested  = jobs.JobPreemptRequested
-	JobHeld              = jobs.JobHeld
-	JobUnheld            = jobs.JobUnheld
-	JobReprioritized     = jobs.JobReprioritized
-	JobUnblocked         = jobs.JobUnblocked
-	JobLateFailure       = jobs.JobLateFailure
-	JobEvidence          = jobs.JobEvidence
-	JobFilesDeleted      = jobs.JobFilesDeleted
-	JobRefunded          = jobs.JobRefunded
-	JobMessageReceived   = jobs.JobMessageReceived
-	JobMessageReplied    = jobs.JobMessageReplied
-	JobMessagesDone      = jobs.JobMessagesDone
-	JobMessagesRead      = jobs.JobMessagesRead
-	JobMessageDelayed    = jobs.JobMessageDelayed
-	JobStateSaved        = jobs.JobStateSaved
-	JobChildrenClaimed   = jobs.JobChildrenClaimed
-	JobSignalRequested   = jobs.JobSignalRequested
-	JobMemberEnded       = jobs.JobMemberEnded
-	JobCheckpointed      = jobs.JobCheckpointed
-	JobCheckpointRefused = jobs.JobCheckpointRefused
+	JobSubmitted = jobs.JobSubmitted
+	JobAssigned  = jobs.JobAssigned
+	JobReleased  = jobs.JobReleased
+	JobLost      = jobs.JobLost
+	JobSucceeded = jobs.JobSucceeded
+	JobFailed    = jobs.JobFailed
+	JobCanceled  = jobs.JobCanceled
+	JobEvidence  = jobs.JobEvidence
+	JobRefunded  = jobs.JobRefunded
 )
-
-// JobEvent is a decoded job event.
-//
-// See [jobs.JobEvent].
-type JobEvent = jobs.JobEvent
-
-// WorkerState is the lifecycle state of a worker.
-//
-// See [jobs.WorkerState].
-type WorkerState = jobs.WorkerState
-
-// The states of a worker.
-//
-// See [jobs.WorkerAlive].
-const (
-	WorkerAlive = jobs.WorkerAlive
-	WorkerLost  = jobs.WorkerLost
-	WorkerLeft  = jobs.WorkerLeft
-)
-
-// The types of a worker's events.
-//
-// See [jobs.WorkerRegistered].
-const (
-	WorkerRegistered       = jobs.WorkerRegistered
-	WorkerWentLost         = jobs.WorkerWentLost
-	WorkerReturned         = jobs.WorkerReturned
-	WorkerDeparted         = jobs.WorkerDeparted
-	WorkerDrained          = jobs.WorkerDrained
-	WorkerResumed          = jobs.WorkerResumed
-	WorkerWasQuarantined   = jobs.WorkerWasQuarantined
-	WorkerProved           = jobs.WorkerProved
-	WorkerDeviceSetAside   = jobs.WorkerDeviceSetAside
-	WorkerDeviceReturned   = jobs.WorkerDeviceReturned
-	WorkerRestricted       = jobs.WorkerRestricted
-	WorkerUnrestricted     = jobs.WorkerUnrestricted
-	WorkerEvacuating       = jobs.WorkerEvacuating
-	WorkerEvacuationEnded  = jobs.WorkerEvacuationEnded
-	WorkerConditionChanged = jobs.WorkerConditionChanged
-)
-
-// ChildClaim is one item of ClaimChildren.
-//
-// See [jobs.ChildClaim].
-type ChildClaim = jobs.ChildClaim
-
-// ReceiveTimeout records that an actor's receive returned without a message, before the actor made a ChildClaim.
-//
-// See [jobs.ReceiveTimeout].
-type ReceiveTimeout = jobs.ReceiveTimeout
-
-// ClaimChildren records which child jobs belong to an actor's requests, before those jobs are created.
-//
-// See [jobs.ClaimChildren].
-type ClaimChildren = jobs.ClaimChildren
-
-// SaveState stores an actor's state and its position in the mailbox, both in one event.
-//
-// See [jobs.SaveState].
-type SaveState = jobs.SaveState
-
-// ReadMail records that an attempt has received all messages up to and including Through.
-//
-// See [jobs.ReadMail].
-type ReadMail = jobs.ReadMail
-
-// JobSchema is the current schema version of job events.
-//
-// See [jobs.JobSchema].
-const JobSchema = jobs.JobSchema
-
-// DecodeJobEvent reads a job's event from its envelope.
-//
-// See [jobs.DecodeJobEvent].
-func DecodeJobEvent(e Event) (JobEvent, error) { return jobs.DecodeJobEvent(e) }
-
-// Values of Attempt.Counted: the retry limits that an attempt can count against.
-//
-// See [jobs.CountFailure].
-const (
-	CountFailure = jobs.CountFailure
-	CountLoss    = jobs.CountLoss
-)
-
-// SaveCheckpoint makes a checkpoint the job's latest.
-//
-// See [jobs.SaveCheckpoint].
-type SaveCheckpoint = jobs.SaveCheckpoint
-
-// RefuseCheckpoint records why a checkpoint was not saved.
-//
-// See [jobs.RefuseCheckpoint].
-type RefuseCheckpoint = jobs.RefuseCheckpoint
-
-// AskCheckpoint is a read-only command that runs Job.MayCheckpoint.
-//
-// See [jobs.AskCheckpoint].
-type AskCheckpoint = jobs.AskCheckpoint
-
-// Complete applies a worker's Completion.
-//
-// See [jobs.Complete].
-type Complete = jobs.Complete
-
-// JobCommand is a request to change a job.
-//
-// See [jobs.JobCommand].
-type JobCommand = jobs.JobCommand
-
-// Decision is the result of a command: the events to append atomically, and the reply to send once they are durable.
-//
-// See [jobs.Decision].
-type Decision = jobs.Decision
-
-// Submit creates a job.
-//
-// See [jobs.Submit].
-type Submit = jobs.Submit
-
-// Assign grants a worker a lease on a pending job.
-//
-// See [jobs.Assign].
-type Assign = jobs.Assign
-
-// Ack confirms that a worker will start an assignment.
-//
-// See [jobs.Ack].
-type Ack = jobs.Ack
-
-// GiveBack releases an assignment that the worker refused or did not ACK in time.
-//
-// See [jobs.GiveBack].
-type GiveBack = jobs.GiveBack
-
-// Release is the former name of GiveBack.
-//
-// See [jobs.Release].
-type Release = jobs.Release
-
-// Cancel cancels a job.
-//
-// See [jobs.Cancel].
-type Cancel = jobs.Cancel
-
-// Wake fires the job's timers that are due; see Job.WakeAt.
-//
-// See [jobs.Wake].
-type Wake = jobs.Wake
-
-// FileDelivery describes the files that a worker sends after an assignment has ended: the artifacts of a canceled job, and a job's changes to its project.
-//
-// See [jobs.FileDelivery].
-type FileDelivery = jobs.FileDelivery
-
-// DeleteFiles records the deletion of a finished job's files.
-//
-// See [jobs.DeleteFiles].
-type DeleteFiles = jobs.DeleteFiles
-
-// Hold prevents a job from being assigned until Unhold.
-//
-// See [jobs.Hold].
-type Hold = jobs.Hold
-
-// Unhold ends a Hold.
-//
-// See [jobs.Unhold].
-type Unhold = jobs.Unhold
-
-// Reprioritize overrides the priority in a job's spec.
-//
-// See [jobs.Reprioritize].
-type Reprioritize = jobs.Reprioritize
-
-// Settle tells a job the status of its dependencies.
-//
-// See [jobs.Settle].
-type Settle = jobs.Settle
-
-// Preempt asks a running attempt to stop to make room.
-//
-// See [jobs.Preempt].
-type Preempt = jobs.Preempt
-
-// Grant permits a worker to start an assignment without an ACK.
-//
-// See [jobs.Grant].
-type Grant = jobs.Grant
-
-// Limits on the automatic remedies applied to one job.
-//
-// See [jobs.MaxFailureRefunds].
-const (
-	MaxFailureRefunds = jobs.MaxFailureRefunds
-	MaxStuckRestarts  = jobs.MaxStuckRestarts
-)
-
-// RefundFailure stops counting a failure for which the worker was quarantined.
-//
-// See [jobs.RefundFailure].
-type RefundFailure = jobs.RefundFailure
-
-// RestartStuck stops a running attempt that is stuck, like a preemption: the job is queued again only when its processes are gone or its lease has ended, and keeps its checkpoints.
-//
-// See [jobs.RestartStuck].
-type RestartStuck = jobs.RestartStuck
-
-// Values of JobSpec.NotifyOn.
-//
-// See [jobs.NotifyOnEnd].
-const (
-	NotifyOnEnd  = jobs.NotifyOnEnd
-	NotifyOnFail = jobs.NotifyOnFail
-)
-
-// Expected estimates a job's duration and end time.
-//
-// See [jobs.Expected].
-type Expected = jobs.Expected
-
-// EndLease reports that an assignment's lease has ended without a completion.
-//
-// See [jobs.EndLease].
-type EndLease = jobs.EndLease
-
-// Reattach reports that a worker's heartbeat or registration lists an assignment as running.
-//
-// See [jobs.Reattach].
-type Reattach = jobs.Reattach
-
-// MailAttrs is the payload of mailbox events.
-//
-// See [jobs.MailAttrs].
-type MailAttrs = jobs.MailAttrs
-
-// CompactMail validates the body of a message or reply and returns it in its compact, stored form.
-//
-// See [jobs.CompactMail].
-func CompactMail(body json.RawMessage) (json.RawMessage, error) { return jobs.CompactMail(body) }
-
-// PutMail appends a message to a mailbox.
-//
-// See [jobs.PutMail].
-type PutMail = jobs.PutMail
-
-// ReplyToMail stores the running attempt's reply to a message.
-//
-// See [jobs.ReplyToMail].
-type ReplyToMail = jobs.ReplyToMail
-
-// FinishMail marks all messages up to and including Through as done.
-//
-// See [jobs.FinishMail].
-type FinishMail = jobs.FinishMail
-
-// ParseSignal returns the name of a signal in the form SIGUSR1.
-//
-// See [jobs.ParseSignal].
-func ParseSignal(name string) (string, error) { return jobs.ParseSignal(name) }
-
-// RequestSignal records that a signal is about to be sent to the running attempt.
-//
-// See [jobs.RequestSignal].
-type RequestSignal = jobs.RequestSignal
-
-// ExitSnooze is the exit code of a command that snoozes (EX_TEMPFAIL).
-//
-// See [jobs.ExitSnooze].
-const ExitSnooze = jobs.ExitSnooze
-
-// MaxSnooze is the maximum duration of a snooze.
-//
-// See [jobs.MaxSnooze].
-const MaxSnooze = jobs.MaxSnooze
-
-// OutageWindow is how close together workers must go down to count as one outage.
-//
-// See [jobs.OutageWindow].
-const OutageWindow = jobs.OutageWindow
-
-// Outage describes the workers that went down within the last OutageWindow.
-//
-// See [jobs.Outage].
-type Outage = jobs.Outage
-
-// Refund stops counting the loss of an assignment if Outage explains it.
-//
-// See [jobs.Refund].
-type Refund = jobs.Refund
-
-// Transition is one row of a lifecycle table: in state From, Event leads to To.
-//
-// See [jobs.Transition].
-type Transition = jobs.Transition
-
-// JobTransitions defines the state machine of a job.
-//
-// See [jobs.JobTransitions].
-var JobTransitions = jobs.JobTransitions
-
-// JobEventTypes lists every event type of a job, in the order of the table.
-//
-// See [jobs.JobEventTypes].
-var JobEventTypes = jobs.JobEventTypes
-
-// NextState returns the state that follows event in state from, or false if JobTransitions has no such row.
-//
-// See [jobs.NextState].
-func NextState(from State, event string, want State) (State, bool) {
-	return jobs.NextState(from, event, want)
-}
-
-// WorkerTransitions is the lifecycle table of a worker; see JobTransitions.
-//
-// See [jobs.WorkerTransitions].
-var WorkerTransitions = jobs.WorkerTransitions
-
-// WorkerTransition is one row of a worker's lifecycle table.
-//
-// See [jobs.WorkerTransition].
-type WorkerTransition = jobs.WorkerTransition
-
-// WorkerSchema is the current schema version of worker events.
-//
-// See [jobs.WorkerSchema].
-const WorkerSchema = jobs.WorkerSchema
-
-// WorkerEvent is a decoded worker event.
-//
-// See [jobs.WorkerEvent].
-type WorkerEvent = jobs.WorkerEvent
-
-// WorkerAttrs is the payload of worker events.
-//
-// See [jobs.WorkerAttrs].
-type WorkerAttrs = jobs.WorkerAttrs
-
-// DecodeWorkerEvent reads a worker's event from its envelope.
-//
-// See [jobs.DecodeWorkerEvent].
-func DecodeWorkerEvent(e Event) (WorkerEvent, error) { return jobs.DecodeWorkerEvent(e) }
-
-// Load is the utilization of a worker's machine.
-//
-// See [jobs.Load].
-type Load = jobs.Load
-
-// GPULoad is the utilization of a GPU.
-//
-// See [jobs.GPULoad].
-type GPULoad = jobs.GPULoad
-
-// Limits of a mailbox.
-//
-// See [jobs.MaxMailBody].
-const (
-	MaxMailBody     = jobs.MaxMailBody
-	MaxMailbox      = jobs.MaxMailbox
-	MaxMailboxBytes = jobs.MaxMailboxBytes
-	MaxMailKey      = jobs.MaxMailKey
-)
-
-// Mailbox summarizes the messages of an actor.
-//
-// See [jobs.Mailbox].
-type Mailbox = jobs.Mailbox
-
-// Mail is one message in a mailbox.
-//
-// See [jobs.Mail].
-type Mail = jobs.Mail
-
-// Outgoing is a message to send.
-//
-// See [jobs.Outgoing].
-type Outgoing = jobs.Outgoing
-
-// Sent confirms that a message was stored.
-//
-// See [jobs.Sent].
-type Sent = jobs.Sent
-
-// MailQuery selects messages.
-//
-// See [jobs.MailQuery].
-type MailQuery = jobs.MailQuery
-
-// MailPage holds consecutive messages, omitting only rejected ones.
-//
-// See [jobs.MailPage].
-type MailPage = jobs.MailPage
-
-// MailReply is the reply to a message.
-//
-// See [jobs.MailReply].
-type MailReply = jobs.MailReply
-
-// MailDone marks messages as done, so that they can no longer be received.
-//
-// See [jobs.MailDone].
-type MailDone = jobs.MailDone
-
-// SignalRequest is a request to send a signal to a running command.
-//
-// See [jobs.SignalRequest].
-type SignalRequest = jobs.SignalRequest
-
-// ActorService gives access to actors' mailboxes and signals running commands.
-//
-// See [jobs.ActorService].
-type ActorService = jobs.ActorService
 
 // Nodes makes a job run on several hosts at once.
 //
 // See [jobs.Nodes].
 type Nodes = jobs.Nodes
-
-// Values of Nodes.Launch.
-//
-// See [jobs.LaunchAll].
-const (
-	LaunchAll   = jobs.LaunchAll
-	LaunchFirst = jobs.LaunchFirst
-)
-
-// See [jobs.MaxMembers].
-const (
-	MaxMembers         = jobs.MaxMembers
-	LabelNodes         = jobs.LabelNodes
-	DefaultJoinTimeout = jobs.DefaultJoinTimeout
-)
-
-// ParseNodes reads "4", or "2-4" for a job that may shrink and grow.
-//
-// See [jobs.ParseNodes].
-func ParseNodes(s string) (*Nodes, error) { return jobs.ParseNodes(s) }
-
-// JobMember is one member of a multi-node attempt, with its own assignment and worker.
-//
-// See [jobs.JobMember].
-type JobMember = jobs.JobMember
-
-// MemberPlace tells the other members of a multi-node job how to reach a member.
-//
-// See [jobs.MemberPlace].
-type MemberPlace = jobs.MemberPlace
-
-// MemberAssignment returns the assignment ID of a member.
-//
-// See [jobs.MemberAssignment].
-func MemberAssignment(id AssignmentID, rank int) AssignmentID { return jobs.MemberAssignment(id, rank) }
-
-// AttemptOf returns the attempt's assignment ID, given that of one of its members.
-//
-// See [jobs.AttemptOf].
-func AttemptOf(id AssignmentID) AssignmentID { return jobs.AttemptOf(id) }
-
-// Gathering collects the locations of an attempt's members as they ACK.
-//
-// See [jobs.Gathering].
-type Gathering = jobs.Gathering
-
-// Progress is a running job's self-reported progress.
-//
-// See [jobs.Progress].
-type Progress = jobs.Progress
-
-// MaxProgressNote bounds Progress.Note, in bytes.
-//
-// See [jobs.MaxProgressNote].
-const MaxProgressNote = jobs.MaxProgressNote
-
-// ParseProgress parses the last line of text, such as "42/100 epoch 3", "42%" or "epoch 3".
-//
-// See [jobs.ParseProgress].
-func ParseProgress(text string) *Progress { return jobs.ParseProgress(text) }
 
 // Tree is a directory that is shipped with a job.
 //
@@ -2043,51 +604,6 @@ type Tree = jobs.Tree
 //
 // See [jobs.Setup].
 type Setup = jobs.Setup
-
-// Limits of trees and setups.
-//
-// See [jobs.MaxTreeEntries].
-const (
-	MaxTreeEntries = jobs.MaxTreeEntries
-	MaxInputTrees  = jobs.MaxInputTrees
-	MaxSetupFiles  = jobs.MaxSetupFiles
-	MaxSetupSize   = jobs.MaxSetupSize
-)
-
-// LabelTrees is the label of workers that support projects, input trees, setups and the results of other jobs as inputs; its value is "yes".
-//
-// See [jobs.LabelTrees].
-const LabelTrees = jobs.LabelTrees
-
-// JobResults lists the artifacts of other jobs that an assignment receives as inputs.
-//
-// See [jobs.JobResults].
-type JobResults = jobs.JobResults
-
-// ResultWorkerService gives a worker the inputs that come from other jobs.
-//
-// See [jobs.ResultWorkerService].
-type ResultWorkerService = jobs.ResultWorkerService
-
-// BlobResumer resumes interrupted uploads of large inputs.
-//
-// See [jobs.BlobResumer].
-type BlobResumer = jobs.BlobResumer
-
-// ParseInputFrom reads "[DIR=]JOB[:end]".
-//
-// See [jobs.ParseInputFrom].
-func ParseInputFrom(s string) (Dependency, error) { return jobs.ParseInputFrom(s) }
-
-// Requeuer restarts running jobs.
-//
-// See [jobs.Requeuer].
-type Requeuer = jobs.Requeuer
-
-// Requeue stops the running attempt at a user's request, like a preemption: the job is queued again only when its processes are gone or its lease has ended.
-//
-// See [jobs.Requeue].
-type Requeue = jobs.Requeue
 
 // Amount is a quantity of a counted resource, in thousandths: 1500 is one and a half CPUs.
 //
@@ -2109,24 +625,10 @@ func CPUs(n float64) Amount { return jobs.CPUs(n) }
 // See [jobs.Bytes].
 func Bytes(n int64) Amount { return jobs.Bytes(n) }
 
-// MaxAmount bounds job requests and worker capacities, so that small sums cannot overflow.
-//
-// See [jobs.MaxAmount].
-const MaxAmount = jobs.MaxAmount
-
 // The built-in resource names.
 //
 // See [jobs.ResourceCPU].
-const (
-	ResourceCPU    = jobs.ResourceCPU
-	ResourceMemory = jobs.ResourceMemory
-	ResourceGPU    = jobs.ResourceGPU
-)
-
-// ParseAmount reads "2", "0.5", "64G" or "1Gi": a decimal number of at most three places and an optional unit, decimal (k, M, G, T) or binary (Ki, Mi, Gi, Ti).
-//
-// See [jobs.ParseAmount].
-func ParseAmount(s string) (Amount, error) { return jobs.ParseAmount(s) }
+const ResourceCPU = jobs.ResourceCPU
 
 // Resources maps resource names to amounts.
 //
@@ -2137,34 +639,6 @@ type Resources = jobs.Resources
 //
 // See [jobs.Need].
 type Need = jobs.Need
-
-// GPUShare is a part of one GPU of a worker that an attempt owns.
-//
-// See [jobs.GPUShare].
-type GPUShare = jobs.GPUShare
-
-// MaxAlternatives bounds JobSpec.AnyOf.
-//
-// See [jobs.MaxAlternatives].
-const MaxAlternatives = jobs.MaxAlternatives
-
-// Demand is the part of a spec that the scheduler needs.
-//
-// See [jobs.Demand].
-type Demand = jobs.Demand
-
-// RestrictionKind determines how a Restriction limits a worker.
-//
-// See [jobs.RestrictionKind].
-type RestrictionKind = jobs.RestrictionKind
-
-// The kinds of restrictions.
-//
-// See [jobs.RestrictQuarantined].
-const (
-	RestrictQuarantined = jobs.RestrictQuarantined
-	RestrictSlow        = jobs.RestrictSlow
-)
 
 // Restriction limits which of a tenant's jobs a worker receives, because the worker has been failing them or running them slowly.
 //
@@ -2189,47 +663,6 @@ type Restriction = jobs.Restriction
 //	go doc api/jobs.RetryPolicy
 type RetryPolicy = jobs.RetryPolicy
 
-// Defaults of RetryPolicy.
-//
-// See [jobs.DefaultMaxAttempts].
-const (
-	DefaultMaxAttempts = jobs.DefaultMaxAttempts
-	DefaultMaxLosses   = jobs.DefaultMaxLosses
-	DefaultBackoff     = jobs.DefaultBackoff
-	DefaultBackoffCap  = jobs.DefaultBackoffCap
-	DefaultLostTimeout = jobs.DefaultLostTimeout
-)
-
-// Sample is a worker's measurement of a running assignment.
-//
-// See [jobs.Sample].
-type Sample = jobs.Sample
-
-// GPUSample is the use of one GPU of a job, by all programs on that GPU.
-//
-// See [jobs.GPUSample].
-type GPUSample = jobs.GPUSample
-
-// Activity is the control plane's view of a job's resource use.
-//
-// See [jobs.Activity].
-type Activity = jobs.Activity
-
-// JobNotice tells a job's owner about a possible problem, such as an idle GPU.
-//
-// See [jobs.JobNotice].
-type JobNotice = jobs.JobNotice
-
-// SampleSeries is the resource use of a running attempt over time, oldest first.
-//
-// See [jobs.SampleSeries].
-type SampleSeries = jobs.SampleSeries
-
-// SamplePoint is the resource use of all members of a job at one time.
-//
-// See [jobs.SamplePoint].
-type SamplePoint = jobs.SamplePoint
-
 // Submission is a request to create one job or one array of jobs.
 //
 //	type Submission struct {
@@ -2252,414 +685,40 @@ type Submission = jobs.Submission
 // See [jobs.SubmitResult].
 type SubmitResult = jobs.SubmitResult
 
-// LabelActors is the label of workers that run actors and deliver signals; its value is "yes".
-//
-// See [jobs.LabelActors].
-const LabelActors = jobs.LabelActors
-
-// Limits of a job tree.
-//
-// See [jobs.MaxDepth].
-const (
-	MaxDepth = jobs.MaxDepth
-	MaxTree  = jobs.MaxTree
-)
-
-// The additional environment variables of an actor.
-//
-// See [jobs.EnvToken].
-const (
-	EnvToken    = jobs.EnvToken
-	EnvServer   = jobs.EnvServer
-	EnvParentID = jobs.EnvParentID
-)
-
-// HeaderParent carries a Spawner with a submission, as JOB/ASSIGNMENT.
-//
-// See [jobs.HeaderParent].
-const HeaderParent = jobs.HeaderParent
-
-// HurdleDeadlock is the Hurdle code for a job whose resources are held by parent jobs.
-//
-// See [jobs.HurdleDeadlock].
-const HurdleDeadlock = jobs.HurdleDeadlock
-
-// Lineage records which job submitted a job.
-//
-// See [jobs.Lineage].
-type Lineage = jobs.Lineage
-
-// Spawner is the attempt on whose behalf jobs are submitted.
-//
-// See [jobs.Spawner].
-type Spawner = jobs.Spawner
-
-// WithSpawner returns a context whose submissions become children of a job.
-//
-// See [jobs.WithSpawner].
-func WithSpawner(ctx context.Context, s Spawner) context.Context { return jobs.WithSpawner(ctx, s) }
-
-// SpawnerFrom returns the attempt that makes a call: that of a job token, or the one given to WithSpawner.
-//
-// See [jobs.SpawnerFrom].
-func SpawnerFrom(ctx context.Context) Spawner { return jobs.SpawnerFrom(ctx) }
-
 // Console makes a job interactive.
 //
 // See [jobs.Console].
 type Console = jobs.Console
-
-// LabelConsole is the label of workers that run jobs with Console; its value is "yes".
-//
-// See [jobs.LabelConsole].
-const LabelConsole = jobs.LabelConsole
-
-// TunnelService connects a client to a port on a job's worker, or to the standard streams of a job with Console.
-//
-// See [jobs.TunnelService].
-type TunnelService = jobs.TunnelService
-
-// TunnelRequest specifies the destination of a tunnel.
-//
-// See [jobs.TunnelRequest].
-type TunnelRequest = jobs.TunnelRequest
-
-// TunnelWorkerService is the worker's side of TunnelService.
-//
-// See [jobs.TunnelWorkerService].
-type TunnelWorkerService = jobs.TunnelWorkerService
-
-// TunnelPoll is a worker's long poll for tunnel orders.
-//
-// See [jobs.TunnelPoll].
-type TunnelPoll = jobs.TunnelPoll
-
-// TunnelOrders is the response to a TunnelPoll.
-//
-// See [jobs.TunnelOrders].
-type TunnelOrders = jobs.TunnelOrders
-
-// TunnelOrder asks a worker for one tunnel.
-//
-// See [jobs.TunnelOrder].
-type TunnelOrder = jobs.TunnelOrder
-
-// Usage is the resource use that the operating system measured for an attempt's processes.
-//
-// See [jobs.Usage].
-type Usage = jobs.Usage
-
-// Worker is the state of one worker, built by calling Worker.Apply on each of its events.
-//
-// See [jobs.Worker].
-type Worker = jobs.Worker
-
-// MaxPastNonces bounds Worker.PastNonces.
-//
-// See [jobs.MaxPastNonces].
-const MaxPastNonces = jobs.MaxPastNonces
-
-// ProbationJobs is how many jobs must succeed, one at a time, before a worker that was quarantined is trusted again.
-//
-// See [jobs.ProbationJobs].
-const ProbationJobs = jobs.ProbationJobs
-
-// LabelContainer is the label of workers that run container images.
-//
-// See [jobs.LabelContainer].
-const LabelContainer = jobs.LabelContainer
-
-// LabelWorker is a label that every worker has without declaring it.
-//
-// See [jobs.LabelWorker].
-const LabelWorker = jobs.LabelWorker
-
-// DecodeWorker rebuilds a worker from its record.
-//
-// See [jobs.DecodeWorker].
-func DecodeWorker(record []byte) (*Worker, error) { return jobs.DecodeWorker(record) }
 
 // WorkerMode selects the operation that SetWorker performs.
 //
 // See [jobs.WorkerMode].
 type WorkerMode = jobs.WorkerMode
 
-// The modes of a worker.
-//
-// See [jobs.WorkerDrain].
-const (
-	WorkerDrain      = jobs.WorkerDrain
-	WorkerResume     = jobs.WorkerResume
-	WorkerQuarantine = jobs.WorkerQuarantine
-	WorkerEvacuate   = jobs.WorkerEvacuate
-)
-
-// WorkerOrigin holds details of an agent's data directory and host that usually change when the directory is copied.
-//
-// See [jobs.WorkerOrigin].
-type WorkerOrigin = jobs.WorkerOrigin
-
-// WorkerHost is one place where an agent of a worker runs: a data directory during one boot.
-//
-// See [jobs.WorkerHost].
-type WorkerHost = jobs.WorkerHost
-
-// WorkerPresence describes the liveness of the agent that currently holds a worker's name.
-//
-// See [jobs.WorkerPresence].
-type WorkerPresence = jobs.WorkerPresence
-
-// Package actions.
-
-// KindAction is the entity kind of an Action.
-//
-// See [actions.KindAction].
-const KindAction = actions.KindAction
-
 // ActionID identifies an action.
 //
 // See [actions.ActionID].
 type ActionID = actions.ActionID
 
-// AttemptID identifies one attempt of an action.
-//
-// See [actions.AttemptID].
-type AttemptID = actions.AttemptID
-
-// ActionState is the lifecycle state of an action.
-//
-// See [actions.ActionState].
-type ActionState = actions.ActionState
-
 // The states of an action.
 //
-// See [actions.ActionRequested].
-const (
-	ActionRequested = actions.ActionRequested
-	ActionAwaiting  = actions.ActionAwaiting
-	ActionAccepted  = actions.ActionAccepted
-	ActionStarted   = actions.ActionStarted
-	ActionRetrying  = actions.ActionRetrying
-	ActionSucceeded = actions.ActionSucceeded
-	ActionFailed    = actions.ActionFailed
-	ActionCanceled  = actions.ActionCanceled
-)
-
-// Limits of actions.
-//
-// See [actions.MaxActionSize].
-const (
-	MaxActionSize   = actions.MaxActionSize
-	MaxCommandName  = actions.MaxCommandName
-	DefaultTTL      = actions.DefaultTTL
-	MaxTTL          = actions.MaxTTL
-	DefaultActions  = actions.DefaultActions
-	MaxActionTries  = actions.MaxActionTries
-	MaxCompensation = actions.MaxCompensation
-	MaxActionDelay  = actions.MaxActionDelay
-)
-
-// ActionSpec describes the work of an action.
-//
-// See [actions.ActionSpec].
-type ActionSpec = actions.ActionSpec
-
-// ActionRetry is the retry policy of an action.
-//
-// See [actions.ActionRetry].
-type ActionRetry = actions.ActionRetry
-
-// NewActionID returns the ID of the action that e requests (H-6): the event's ID if set, otherwise a hash of the tenant and the idempotency key.
-//
-// See [actions.NewActionID].
-func NewActionID(e *Event) (ActionID, error) { return actions.NewActionID(e) }
-
-// ValidateCommand checks that s is a valid command name: 1 to 64 letters, digits, '_' and '-'.
-//
-// See [actions.ValidateCommand].
-func ValidateCommand(s string) error { return actions.ValidateCommand(s) }
-
-// ActionOrder offers one attempt of an action to the executors of its command.
-//
-// See [actions.ActionOrder].
-type ActionOrder = actions.ActionOrder
-
-// ActionReport is an executor's report on an attempt.
-//
-// See [actions.ActionReport].
-type ActionReport = actions.ActionReport
-
-// The types of the events that executors report.
-//
-// See [actions.ActionAcceptedType].
-const (
-	ActionAcceptedType  = actions.ActionAcceptedType
-	ActionStartedType   = actions.ActionStartedType
-	ActionProgressType  = actions.ActionProgressType
-	ActionSucceededType = actions.ActionSucceededType
-	ActionFailedType    = actions.ActionFailedType
-	ActionCanceledType  = actions.ActionCanceledType
-)
-
-// ActionVerdict is the control plane's reply to a report.
-//
-// See [actions.ActionVerdict].
-type ActionVerdict = actions.ActionVerdict
-
-// The verdicts on a report.
-//
-// See [actions.ReportAccepted].
-const (
-	ReportAccepted   = actions.ReportAccepted
-	ReportSuperseded = actions.ReportSuperseded
-	ReportRefused    = actions.ReportRefused
-)
+// See [actions.ActionSucceeded].
+const ActionSucceeded = actions.ActionSucceeded
 
 // ActionVerb selects the operation that SetAction performs.
 //
 // See [actions.ActionVerb].
 type ActionVerb = actions.ActionVerb
 
-// The operations on an action.
-//
-// See [actions.ActionApprove].
-const (
-	ActionApprove = actions.ActionApprove
-	ActionReject  = actions.ActionReject
-	ActionCancel  = actions.ActionCancel
-)
-
-// CommandForEach is the command that requests one action for each entity in a list and collects the results.
-//
-// See [actions.CommandForEach].
-const CommandForEach = actions.CommandForEach
-
-// MaxForEach is the maximum number of entities in a ForEach.
-//
-// See [actions.MaxForEach].
-const MaxForEach = actions.MaxForEach
-
-// ForEach holds the arguments of CommandForEach.
-//
-// See [actions.ForEach].
-type ForEach = actions.ForEach
-
-// ForEachResult is the result of CommandForEach.
-//
-// See [actions.ForEachResult].
-type ForEachResult = actions.ForEachResult
-
-// ForEachReply is the outcome of the action for one entity.
-//
-// See [actions.ForEachReply].
-type ForEachReply = actions.ForEachReply
-
-// EachID returns the deterministic ID of the action that CommandForEach requests for an entity.
-//
-// See [actions.EachID].
-func EachID(of ActionID, entity string) ActionID { return actions.EachID(of, entity) }
-
 // ActionExplanation describes why an action is in its current state and how to unblock it.
 //
 // See [actions.ActionExplanation].
 type ActionExplanation = actions.ActionExplanation
 
-// The Hurdle codes specific to actions.
-//
-// See [actions.HurdleApproval].
-const (
-	HurdleApproval   = actions.HurdleApproval
-	HurdleEntity     = actions.HurdleEntity
-	HurdleCircuit    = actions.HurdleCircuit
-	HurdleRate       = actions.HurdleRate
-	HurdleNoBus      = actions.HurdleNoBus
-	HurdleNoExecutor = actions.HurdleNoExecutor
-)
-
-// HurdleLateSuccess is the hurdle code for an action whose executor reported success after the action had ended.
-//
-// See [actions.HurdleLateSuccess].
-const HurdleLateSuccess = actions.HurdleLateSuccess
-
-// ReplayForcer is implemented by services that can replay a failed action's dead letter even if an executor later reported that the action had succeeded.
-//
-// See [actions.ReplayForcer].
-type ReplayForcer = actions.ReplayForcer
-
-// CommandPolicy restricts the actions of one command.
-//
-// See [actions.CommandPolicy].
-type CommandPolicy = actions.CommandPolicy
-
-// CommandExecutor selects the kind of executor that runs a command.
-//
-// See [actions.CommandExecutor].
-type CommandExecutor = actions.CommandExecutor
-
-// The kinds of executor.
-//
-// See [actions.ByFabric].
-const (
-	ByFabric     = actions.ByFabric
-	BySubscriber = actions.BySubscriber
-)
-
-// CommandMode determines how requests for a command are handled.
-//
-// See [actions.CommandMode].
-type CommandMode = actions.CommandMode
-
-// The modes of a command.
-//
-// See [actions.CommandAllow].
-const (
-	CommandAllow  = actions.CommandAllow
-	CommandAsk    = actions.CommandAsk
-	CommandDryRun = actions.CommandDryRun
-	CommandDeny   = actions.CommandDeny
-)
-
-// AnyCommand is the policy key that applies to commands without an entry of their own.
-//
-// See [actions.AnyCommand].
-const AnyCommand = actions.AnyCommand
-
-// DefaultBreakFor is the default time for which a circuit breaker stays open.
-//
-// See [actions.DefaultBreakFor].
-const DefaultBreakFor = actions.DefaultBreakFor
-
-// ReadActionReport parses and validates a report envelope.
-//
-// See [actions.ReadActionReport].
-func ReadActionReport(executor string, e *Event) (typ string, r ActionReport, err error) {
-	return actions.ReadActionReport(executor, e)
-}
-
-// ParseActionState parses a state name, ignoring case.
-//
-// See [actions.ParseActionState].
-func ParseActionState(s string) (ActionState, error) { return actions.ParseActionState(s) }
-
 // ActionRequest holds the raw envelope that requests an action.
 //
 // See [actions.ActionRequest].
 type ActionRequest = actions.ActionRequest
-
-// Asked is a parsed and validated action request.
-//
-// See [actions.Asked].
-type Asked = actions.Asked
-
-// ActionProgress is an executor's most recent progress report.
-//
-// See [actions.ActionProgress].
-type ActionProgress = actions.ActionProgress
-
-// MaxActionOutput is the number of bytes kept from the end of a running action's output.
-//
-// See [actions.MaxActionOutput].
-const MaxActionOutput = actions.MaxActionOutput
 
 // ActionService is the part of Service that manages actions.
 //
@@ -2696,969 +755,50 @@ type DeadLetterFilter = actions.DeadLetterFilter
 // See [actions.DeadLetterPage].
 type DeadLetterPage = actions.DeadLetterPage
 
-// Action is a recorded request to execute a command once.
-//
-// See [actions.Action].
-type Action = actions.Action
-
-// ActionAttempt is one attempt to execute an action.
-//
-// See [actions.ActionAttempt].
-type ActionAttempt = actions.ActionAttempt
-
-// AttemptOutcome is how an attempt of an action ended.
-//
-// See [actions.AttemptOutcome].
-type AttemptOutcome = actions.AttemptOutcome
-
-// The outcomes of attempts.
-//
-// See [actions.AttemptSucceeded].
-const (
-	AttemptSucceeded  = actions.AttemptSucceeded
-	AttemptFailed     = actions.AttemptFailed
-	AttemptCanceled   = actions.AttemptCanceled
-	AttemptLost       = actions.AttemptLost
-	AttemptSuperseded = actions.AttemptSuperseded
-	AttemptUntaken    = actions.AttemptUntaken
-)
-
-// ActionReason is the reason why an action failed.
-//
-// See [actions.ActionReason].
-type ActionReason = actions.ActionReason
-
-// The reasons why an action can fail.
-//
-// See [actions.FailedExpired].
-const (
-	FailedExpired   = actions.FailedExpired
-	FailedRejected  = actions.FailedRejected
-	FailedFinal     = actions.FailedFinal
-	FailedExhausted = actions.FailedExhausted
-)
-
-// The error kinds that the control plane itself detects.
-//
-// See [actions.KindTimeout].
-const (
-	KindTimeout     = actions.KindTimeout
-	KindNoHeartbeat = actions.KindNoHeartbeat
-	KindNotStarted  = actions.KindNotStarted
-)
-
-// ActionStartWithin is the time within which an executor must report that it has started an accepted attempt.
-//
-// See [actions.ActionStartWithin].
-const ActionStartWithin = actions.ActionStartWithin
-
-// ActionSchema is the current schema version of action events.
-//
-// See [actions.ActionSchema].
-const ActionSchema = actions.ActionSchema
-
-// The action event types that the control plane produces itself, without an executor's report.
-//
-// See [actions.ActionRequestedType].
-const (
-	ActionRequestedType       = actions.ActionRequestedType
-	ActionApprovedType        = actions.ActionApprovedType
-	ActionRetryingType        = actions.ActionRetryingType
-	ActionIssuedType          = actions.ActionIssuedType
-	ActionCancelRequestedType = actions.ActionCancelRequestedType
-	ActionEvidenceType        = actions.ActionEvidenceType
-)
-
-// ActionTransition is one row of ActionTransitions.
-//
-// See [actions.ActionTransition].
-type ActionTransition = actions.ActionTransition
-
-// ActionTransitions defines the state machine of an action.
-//
-// See [actions.ActionTransitions].
-var ActionTransitions = actions.ActionTransitions
-
-// ActionEventTypes lists every event type of an action, in the order of the table.
-//
-// See [actions.ActionEventTypes].
-var ActionEventTypes = actions.ActionEventTypes
-
-// ActionStates lists every state in lifecycle order.
-//
-// See [actions.ActionStates].
-var ActionStates = actions.ActionStates
-
-// NextActionState returns the state that follows event in state from, or false if ActionTransitions has no such row.
-//
-// See [actions.NextActionState].
-func NextActionState(from ActionState, event string, want ActionState) (ActionState, bool) {
-	return actions.NextActionState(from, event, want)
-}
-
-// KindExecutor is the entity kind of an Announcement.
-//
-// See [actions.KindExecutor].
-const KindExecutor = actions.KindExecutor
-
-// ExecutorAnnouncedType is the type of the envelope in which an executor describes its commands, and of the event that records it.
-//
-// See [actions.ExecutorAnnouncedType].
-const ExecutorAnnouncedType = actions.ExecutorAnnouncedType
-
-// AnnouncementSchema is the current schema version of announcement events.
-//
-// See [actions.AnnouncementSchema].
-const AnnouncementSchema = actions.AnnouncementSchema
-
-// CommandInfo describes a command to the users who request actions.
-//
-// See [actions.CommandInfo].
-type CommandInfo = actions.CommandInfo
-
-// CommandList lists the available commands.
-//
-// See [actions.CommandList].
-type CommandList = actions.CommandList
-
-// Announcement is an executor's description of its commands.
-//
-// See [actions.Announcement].
-type Announcement = actions.Announcement
-
-// MaxAnnounced is the maximum number of commands in an announcement.
-//
-// See [actions.MaxAnnounced].
-const MaxAnnounced = actions.MaxAnnounced
-
-// ReadAnnouncement parses an executor's announcement.
-//
-// See [actions.ReadAnnouncement].
-func ReadAnnouncement(executor string, e *Event) (*Announcement, error) {
-	return actions.ReadAnnouncement(executor, e)
-}
-
-// KindDeadLetter is the entity kind of a DeadLetter.
-//
-// See [actions.KindDeadLetter].
-const KindDeadLetter = actions.KindDeadLetter
-
-// The types of a dead letter's events.
-//
-// See [actions.DeadLetterAdded].
-const (
-	DeadLetterAdded    = actions.DeadLetterAdded
-	DeadLetterReplayed = actions.DeadLetterReplayed
-	DeadLetterDropped  = actions.DeadLetterDropped
-)
-
-// DeadLetterSchema is the current schema version of dead letter events.
-//
-// See [actions.DeadLetterSchema].
-const DeadLetterSchema = actions.DeadLetterSchema
-
-// MaxDeadLetter is the maximum number of bytes kept of an unprocessable message.
-//
-// See [actions.MaxDeadLetter].
-const MaxDeadLetter = actions.MaxDeadLetter
-
 // DeadLetter records a failed action or an unprocessable message, which is not retried automatically.
 //
 // See [actions.DeadLetter].
 type DeadLetter = actions.DeadLetter
-
-// DeadLetterState is the state of a dead letter.
-//
-// See [actions.DeadLetterState].
-type DeadLetterState = actions.DeadLetterState
-
-// The states of a dead letter.
-//
-// See [actions.DeadLetterOpen].
-const (
-	DeadLetterOpen  = actions.DeadLetterOpen
-	DeadLetterAgain = actions.DeadLetterAgain
-	DeadLetterGone  = actions.DeadLetterGone
-)
-
-// Unprocessable is the Reason of a dead letter that holds a message rather than an action.
-//
-// See [actions.Unprocessable].
-const Unprocessable = actions.Unprocessable
-
-// NewDeadLetter returns a dead letter for a message that arrived on a NATS subject and could not be processed.
-//
-// See [actions.NewDeadLetter].
-func NewDeadLetter(subject string, raw []byte, why error) *DeadLetter {
-	return actions.NewDeadLetter(subject, raw, why)
-}
-
-// ExecutorInfo describes an executor's commands and recent results.
-//
-// See [actions.ExecutorInfo].
-type ExecutorInfo = actions.ExecutorInfo
-
-// ExecutorList is a list of executors.
-//
-// See [actions.ExecutorList].
-type ExecutorList = actions.ExecutorList
-
-// Package auth.
-
-// See [auth.AuthorityPhase].
-type AuthorityPhase = auth.AuthorityPhase
-
-// The phases of a CA rotation, in order.
-//
-// See [auth.AuthorityStart].
-const (
-	AuthorityStart  = auth.AuthorityStart
-	AuthorityFinish = auth.AuthorityFinish
-)
-
-// See [auth.AuthorityRotationRequest].
-type AuthorityRotationRequest = auth.AuthorityRotationRequest
-
-// See [auth.AuthorityState].
-type AuthorityState = auth.AuthorityState
-
-// FormerAuthority is a retired CA.
-//
-// See [auth.FormerAuthority].
-type FormerAuthority = auth.FormerAuthority
-
-// The types of the authority's events.
-//
-// See [auth.AuthorityRotationStarted].
-const (
-	AuthorityRotationStarted = auth.AuthorityRotationStarted
-	AuthorityRotated         = auth.AuthorityRotated
-)
-
-// The entity kind of the CA, and the ID of its only entity.
-//
-// See [auth.KindAuthority].
-const (
-	KindAuthority = auth.KindAuthority
-	AuthorityID   = auth.AuthorityID
-)
-
-// See [auth.AuthorityRecord].
-type AuthorityRecord = auth.AuthorityRecord
-
-// CertificateRequest requests a client certificate for the holder of a token.
-//
-// See [auth.CertificateRequest].
-type CertificateRequest = auth.CertificateRequest
-
-// Certificate is the response to a CertificateRequest.
-//
-// See [auth.Certificate].
-type Certificate = auth.Certificate
-
-// Certificate lifetimes.
-//
-// See [auth.CertificateLife].
-const (
-	CertificateLife    = auth.CertificateLife
-	MaxCertificateLife = auth.MaxCertificateLife
-	CertificateGrace   = auth.CertificateGrace
-)
-
-// MaxTokenKeys is the maximum number of keys that can be certified for one token.
-//
-// See [auth.MaxTokenKeys].
-const MaxTokenKeys = auth.MaxTokenKeys
-
-// The certificate event types.
-//
-// See [auth.TokenCertified].
-const (
-	TokenCertified      = auth.TokenCertified
-	EnrollmentCertified = auth.EnrollmentCertified
-)
-
-// WorkerURI returns the URI that identifies a worker in its client certificate.
-//
-// See [auth.WorkerURI].
-func WorkerURI(clusterID string, id WorkerID) string { return auth.WorkerURI(clusterID, id) }
-
-// TokenURI returns the URI that identifies a token's holder in a client certificate; see WorkerURI.
-//
-// See [auth.TokenURI].
-func TokenURI(clusterID, token string) string { return auth.TokenURI(clusterID, token) }
-
-// JoinRequest is a worker's request to join the cluster.
-//
-// See [auth.JoinRequest].
-type JoinRequest = auth.JoinRequest
-
-// Joined is the response to a successful join.
-//
-// See [auth.Joined].
-type Joined = auth.Joined
-
-// TokenSpec describes a token to create.
-//
-// See [auth.TokenSpec].
-type TokenSpec = auth.TokenSpec
-
-// TokenChange changes a person's level or tenant.
-//
-// See [auth.TokenChange].
-type TokenChange = auth.TokenChange
-
-// Limits of a TokenSpec.
-//
-// See [auth.MaxTokenNote].
-const (
-	MaxTokenNote = auth.MaxTokenNote
-	MaxTokenUses = auth.MaxTokenUses
-	MaxCommands  = auth.MaxCommands
-)
-
-// TokenRotation holds the options for replacing a token's secret.
-//
-// See [auth.TokenRotation].
-type TokenRotation = auth.TokenRotation
-
-// Limits of a TokenRotation.
-//
-// See [auth.DefaultOverlap].
-const (
-	DefaultOverlap = auth.DefaultOverlap
-	MinOverlap     = auth.MinOverlap
-	MaxOverlap     = auth.MaxOverlap
-)
-
-// TokenInfo describes a token in listings.
-//
-// See [auth.TokenInfo].
-type TokenInfo = auth.TokenInfo
-
-// TokenState indicates whether a token is usable.
-//
-// See [auth.TokenState].
-type TokenState = auth.TokenState
-
-// The states of a token.
-//
-// See [auth.TokenActive].
-const (
-	TokenActive    = auth.TokenActive
-	TokenExpired   = auth.TokenExpired
-	TokenExhausted = auth.TokenExhausted
-	TokenIsRevoked = auth.TokenIsRevoked
-)
-
-// CreatedToken is the response to a TokenSpec.
-//
-// See [auth.CreatedToken].
-type CreatedToken = auth.CreatedToken
-
-// RevokedWorker describes a worker whose key was revoked.
-//
-// See [auth.RevokedWorker].
-type RevokedWorker = auth.RevokedWorker
-
-// TokenList is the list of tokens, oldest first.
-//
-// See [auth.TokenList].
-type TokenList = auth.TokenList
-
-// Ticket is the parsed text of a token.
-//
-// See [auth.Ticket].
-type Ticket = auth.Ticket
-
-// IsTicket reports whether text has the prefix of a ticket, as opposed to a bare credential.
-//
-// See [auth.IsTicket].
-func IsTicket(text string) bool { return auth.IsTicket(text) }
-
-// ParseTicket parses the text of a ticket.
-//
-// See [auth.ParseTicket].
-func ParseTicket(text string) (Ticket, error) { return auth.ParseTicket(text) }
-
-// ControlPlaneURI returns the URI that identifies a cluster's control plane in its certificate.
-//
-// See [auth.ControlPlaneURI].
-func ControlPlaneURI(clusterID string) string { return auth.ControlPlaneURI(clusterID) }
-
-// MemberState is the state of a node according to gossip.
-//
-// See [auth.MemberState].
-type MemberState = auth.MemberState
-
-// The states of a member.
-//
-// See [auth.MemberAlive].
-const (
-	MemberAlive  = auth.MemberAlive
-	MemberFailed = auth.MemberFailed
-	MemberLeft   = auth.MemberLeft
-)
-
-// Member is a node as gossip sees it.
-//
-// See [auth.Member].
-type Member = auth.Member
-
-// MemberList lists the gossip members.
-//
-// See [auth.MemberList].
-type MemberList = auth.MemberList
-
-// KeyStage is the stage of a rotation of the cluster's keys.
-//
-// See [auth.KeyStage].
-type KeyStage = auth.KeyStage
-
-// The stages, in order.
-//
-// See [auth.KeysSettled].
-const (
-	KeysSettled   = auth.KeysSettled
-	KeysInstalled = auth.KeysInstalled
-	KeysUsed      = auth.KeysUsed
-)
-
-// KeyRotation is the rotation status of the shared keys for gossip and control plane discovery.
-//
-// See [auth.KeyRotation].
-type KeyRotation = auth.KeyRotation
-
-// The types of the keyring's events.
-//
-// See [auth.KeyRotationStarted].
-const (
-	KeyRotationStarted = auth.KeyRotationStarted
-	KeysRotated        = auth.KeysRotated
-)
-
-// The entity kind of the keyring, and the ID of its only entity.
-//
-// See [auth.KindKeyring].
-const (
-	KindKeyring = auth.KindKeyring
-	KeyringID   = auth.KeyringID
-)
-
-// KeyringRecord is the journal's record of the keyring's rotations.
-//
-// See [auth.KeyringRecord].
-type KeyringRecord = auth.KeyringRecord
-
-// PairRequest is a worker's request to join without a token; see cluster/identity for the protocol.
-//
-// See [auth.PairRequest].
-type PairRequest = auth.PairRequest
-
-// PairOffer is the control plane's contribution to a pairing code.
-//
-// See [auth.PairOffer].
-type PairOffer = auth.PairOffer
-
-// PairReveal reveals the nonce that the worker committed to.
-//
-// See [auth.PairReveal].
-type PairReveal = auth.PairReveal
-
-// PairState reports whether an admin has confirmed a pairing.
-//
-// See [auth.PairState].
-type PairState = auth.PairState
-
-// Pairing describes a worker that is waiting to join without a token.
-//
-// See [auth.Pairing].
-type Pairing = auth.Pairing
-
-// PairingList is the list of pairings, oldest first.
-//
-// See [auth.PairingList].
-type PairingList = auth.PairingList
-
-// PairConfirm admits the worker that displays Code.
-//
-// See [auth.PairConfirm].
-type PairConfirm = auth.PairConfirm
-
-// SecretText returns a secret's value as a job receives it: without trailing newlines, like the shell's $(cat FILE).
-//
-// See [auth.SecretText].
-func SecretText(b []byte) ([]byte, error) { return auth.SecretText(b) }
-
-// KindSecret is the entity kind of secrets.
-//
-// See [auth.KindSecret].
-const KindSecret = auth.KindSecret
-
-// The types of a secret's events.
-//
-// See [auth.SecretSet].
-const (
-	SecretSet     = auth.SecretSet
-	SecretRemoved = auth.SecretRemoved
-)
-
-// SecretSchema is the current schema version of secret events.
-//
-// See [auth.SecretSchema].
-const SecretSchema = auth.SecretSchema
-
-// Secret is the journal's record of a secret stored on the control plane: who set it, and which file holds the encrypted value.
-//
-// See [auth.Secret].
-type Secret = auth.Secret
-
-// SecretInfo describes a secret in listings.
-//
-// See [auth.SecretInfo].
-type SecretInfo = auth.SecretInfo
-
-// SecretList is a list of secrets, by tenant and name.
-//
-// See [auth.SecretList].
-type SecretList = auth.SecretList
-
-// SecretValue is the request that sets a secret's value.
-//
-// See [auth.SecretValue].
-type SecretValue = auth.SecretValue
-
-// SecretValues holds the values of a job's secrets, keyed by environment variable.
-//
-// See [auth.SecretValues].
-type SecretValues = auth.SecretValues
-
-// The headers of a worker's signed calls.
-//
-// See [auth.HeaderSignature].
-const (
-	HeaderSignature = auth.HeaderSignature
-	HeaderSignFor   = auth.HeaderSignFor
-)
-
-// Run identifies one run of the control plane's process and a time within it.
-//
-// See [auth.Run].
-type Run = auth.Run
-
-// ParseRun parses the format of Run.String.
-//
-// See [auth.ParseRun].
-func ParseRun(text string) (Run, error) { return auth.ParseRun(text) }
-
-// Signature proves that the caller holds a worker's private key.
-//
-// See [auth.Signature].
-type Signature = auth.Signature
-
-// SignedCall holds the parts of a request that a Signature covers in addition to its own fields.
-//
-// See [auth.SignedCall].
-type SignedCall = auth.SignedCall
-
-// SignedTarget returns the signed part of a URL: the path below /v1/worker/ and the query.
-//
-// See [auth.SignedTarget].
-func SignedTarget(u *url.URL) string { return auth.SignedTarget(u) }
-
-// ParseSignature strictly parses the format of Signature.String.
-//
-// See [auth.ParseSignature].
-func ParseSignature(text string) (s Signature, err error) { return auth.ParseSignature(text) }
-
-// NamesContent reports whether a path ends in the SHA-256 of the request body, as for artifacts and checkpoint parts.
-//
-// See [auth.NamesContent].
-func NamesContent(urlPath string) bool { return auth.NamesContent(urlPath) }
-
-// HeaderRunKey carries the Offer field of a RunKey, from which the control plane derives the shared key.
-//
-// See [auth.HeaderRunKey].
-const HeaderRunKey = auth.HeaderRunKey
-
-// RunKey is a secret shared by one worker and one run of a control plane.
-//
-// See [auth.RunKey].
-type RunKey = auth.RunKey
-
-// OfferRunKey derives a worker's key for a run from a secret random seed; keyHash is as in SignedCall.
-//
-// See [auth.OfferRunKey].
-func OfferRunKey(runID, keyHash string, worker ed25519.PrivateKey, seed [32]byte) *RunKey {
-	return auth.OfferRunKey(runID, keyHash, worker, seed)
-}
-
-// AcceptRunKey derives the shared key from an offer and the run's private key.
-//
-// See [auth.AcceptRunKey].
-func AcceptRunKey(run *ecdh.PrivateKey, keyHash string, worker [ed25519.PublicKeySize]byte, offer string) *RunKey {
-	return auth.AcceptRunKey(run, keyHash, worker, offer)
-}
-
-// The event types of tokens and enrollments.
-//
-// See [auth.TokenCreated].
-const (
-	TokenCreated      = auth.TokenCreated
-	TokenUsed         = auth.TokenUsed
-	TokenRefused      = auth.TokenRefused
-	TokenRevoked      = auth.TokenRevoked
-	TokenRotated      = auth.TokenRotated
-	TokenChanged      = auth.TokenChanged
-	EnrollmentMade    = auth.EnrollmentMade
-	EnrollmentRevoked = auth.EnrollmentRevoked
-	EnrollmentFreed   = auth.EnrollmentFreed
-	EnrollmentBound   = auth.EnrollmentBound
-)
-
-// TokenSchema is the current schema version of token and enrollment events.
-//
-// See [auth.TokenSchema].
-const TokenSchema = auth.TokenSchema
-
-// TokenUse is the payload of token.used, token.refused and token.revoked events, and of the events that revoke, free or bind an enrollment.
-//
-// See [auth.TokenUse].
-type TokenUse = auth.TokenUse
-
-// NewToken returns the change that records a new token.
-//
-// See [auth.NewToken].
-func NewToken(t Token) (Change, error) { return auth.NewToken(t) }
-
-// KindEnrollment is the entity kind of enrollments.
-//
-// See [auth.KindEnrollment].
-const KindEnrollment = auth.KindEnrollment
-
-// Enrollment records that a worker joined, with its key and the token that it used.
-//
-// See [auth.Enrollment].
-type Enrollment = auth.Enrollment
-
-// NewEnrollment returns the change that records a new enrollment.
-//
-// See [auth.NewEnrollment].
-func NewEnrollment(m Enrollment) (Change, error) { return auth.NewEnrollment(m) }
-
-// Token is the stored record of a person's or program's credential.
-//
-// See [auth.Token].
-type Token = auth.Token
-
-// FormerSecret is a replaced token secret that stays valid for a limited time.
-//
-// See [auth.FormerSecret].
-type FormerSecret = auth.FormerSecret
-
-// Package schedules.
-
-// Cron is an immutable cron expression, parsed by ParseCron.
-//
-// See [schedules.Cron].
-type Cron = schedules.Cron
-
-// MaxCron is the longest cron expression accepted, in bytes.
-//
-// See [schedules.MaxCron].
-const MaxCron = schedules.MaxCron
-
-// ParseCron parses an expression with five fields: minute, hour, day of month, month and day of week.
-//
-// See [schedules.ParseCron].
-func ParseCron(expr string) (*Cron, error) { return schedules.ParseCron(expr) }
 
 // ScheduleSpec describes a job or action to run on a cron schedule.
 //
 // See [schedules.ScheduleSpec].
 type ScheduleSpec = schedules.ScheduleSpec
 
-// CatchUp is the policy for scheduled times that were missed because the control plane was down, its disk was full, or its clock had just jumped.
-//
-// See [schedules.CatchUp].
-type CatchUp = schedules.CatchUp
-
-// The catch-up policies.
-//
-// See [schedules.CatchUpNone].
-const (
-	CatchUpNone = schedules.CatchUpNone
-	CatchUpLast = schedules.CatchUpLast
-	CatchUpAll  = schedules.CatchUpAll
-)
-
-// Overlap is the policy for a firing that is due while one of the schedule's jobs is unfinished.
-//
-// See [schedules.Overlap].
-type Overlap = schedules.Overlap
-
-// The overlap policies.
-//
-// See [schedules.OverlapAllow].
-const (
-	OverlapAllow = schedules.OverlapAllow
-	OverlapSkip  = schedules.OverlapSkip
-)
-
-// Limits and defaults of schedules.
-//
-// See [schedules.MaxSchedules].
-const (
-	MaxSchedules    = schedules.MaxSchedules
-	MaxScheduleSize = schedules.MaxScheduleSize
-	MaxCatchUp      = schedules.MaxCatchUp
-	DefaultCatchUp  = schedules.DefaultCatchUp
-	MaxUpcoming     = schedules.MaxUpcoming
-	Punctual        = schedules.Punctual
-)
-
-// The label and environment variables that a schedule adds to its jobs.
-//
-// See [schedules.LabelSchedule].
-const (
-	LabelSchedule  = schedules.LabelSchedule
-	EnvSchedule    = schedules.EnvSchedule
-	EnvScheduledAt = schedules.EnvScheduledAt
-	EnvFiredBy     = schedules.EnvFiredBy
-)
-
-// Schedule submits a job at the times of a Timetable.
-//
-// See [schedules.Schedule].
-type Schedule = schedules.Schedule
-
-// ValidateScheduleName reports whether s can refer to a schedule: NAME or TENANT/NAME.
-//
-// See [schedules.ValidateScheduleName].
-func ValidateScheduleName(s string) error { return schedules.ValidateScheduleName(s) }
-
 // ScheduleMode selects the operation that SetSchedule performs.
 //
 // See [schedules.ScheduleMode].
 type ScheduleMode = schedules.ScheduleMode
-
-// The modes of a schedule.
-//
-// See [schedules.SchedulePause].
-const (
-	SchedulePause  = schedules.SchedulePause
-	ScheduleResume = schedules.ScheduleResume
-	ScheduleDelete = schedules.ScheduleDelete
-)
 
 // ScheduleInfo is a schedule with the times of its next runs.
 //
 // See [schedules.ScheduleInfo].
 type ScheduleInfo = schedules.ScheduleInfo
 
-// ScheduledJob summarizes a job that a schedule submitted.
-//
-// See [schedules.ScheduledJob].
-type ScheduledJob = schedules.ScheduledJob
-
-// RecentJobs is the maximum length of ScheduleInfo.Recent.
-//
-// See [schedules.RecentJobs].
-const RecentJobs = schedules.RecentJobs
-
 // ScheduleService is the part of Service that manages schedules.
 //
 // See [schedules.ScheduleService].
 type ScheduleService = schedules.ScheduleService
 
-// Missed describes consecutive scheduled runs that were skipped.
-//
-// See [schedules.Missed].
-type Missed = schedules.Missed
-
-// KindSchedule is the entity kind of a Schedule.
-//
-// See [schedules.KindSchedule].
-const KindSchedule = schedules.KindSchedule
-
-// The types of a schedule's events.
-//
-// See [schedules.ScheduleCreated].
-const (
-	ScheduleCreated = schedules.ScheduleCreated
-	ScheduleUpdated = schedules.ScheduleUpdated
-	SchedulePaused  = schedules.SchedulePaused
-	ScheduleResumed = schedules.ScheduleResumed
-	ScheduleFired   = schedules.ScheduleFired
-	ScheduleSkipped = schedules.ScheduleSkipped
-	ScheduleRewound = schedules.ScheduleRewound
-	ScheduleDeleted = schedules.ScheduleDeleted
-)
-
-// ScheduleSchema is the current schema version of schedule events.
-//
-// See [schedules.ScheduleSchema].
-const ScheduleSchema = schedules.ScheduleSchema
-
-// Timetable is a Cron expression in a time zone.
-//
-// See [schedules.Timetable].
-type Timetable = schedules.Timetable
-
-// NewTimetable parses a cron expression and an IANA time zone name, where "" means UTC.
-//
-// See [schedules.NewTimetable].
-func NewTimetable(cron, zone string) (*Timetable, error) { return schedules.NewTimetable(cron, zone) }
-
-// ScheduleUpdater is implemented by services that can change a schedule.
-//
-// See [schedules.ScheduleUpdater].
-type ScheduleUpdater = schedules.ScheduleUpdater
-
-// ScheduleAuthor is the user who defined a schedule's job or action, and who can therefore read its environment variables.
-//
-// See [schedules.ScheduleAuthor].
-type ScheduleAuthor = schedules.ScheduleAuthor
-
-// Package analysis.
-
-// ActionStatsFilter selects actions by when they were requested.
-//
-// See [analysis.ActionStatsFilter].
-type ActionStatsFilter = analysis.ActionStatsFilter
-
-// ActionStats summarizes the actions of one command and tenant, excluding dry runs.
-//
-// See [analysis.ActionStats].
-type ActionStats = analysis.ActionStats
-
-// ActionErrors counts the failures of one kind.
-//
-// See [analysis.ActionErrors].
-type ActionErrors = analysis.ActionErrors
-
-// MaxAnalytics is the maximum number of rows in an analytics response.
-//
-// See [analysis.MaxAnalytics].
-const MaxAnalytics = analysis.MaxAnalytics
-
-// StepFilter selects step counts.
-//
-// See [analysis.StepFilter].
-type StepFilter = analysis.StepFilter
-
-// BucketCount is a non-empty bucket of a latency histogram; see LatencyBucket.
-//
-// See [analysis.BucketCount].
-type BucketCount = analysis.BucketCount
-
-// StepCounts holds the statistics of one step of an entity over a time range.
-//
-// See [analysis.StepCounts].
-type StepCounts = analysis.StepCounts
-
-// TransitionCount counts how often one step followed another within a case.
-//
-// See [analysis.TransitionCount].
-type TransitionCount = analysis.TransitionCount
-
-// StepCountsList is the response to GET /v1/ledger/steps.
-//
-// See [analysis.StepCountsList].
-type StepCountsList = analysis.StepCountsList
-
-// TransitionCountList is the response to GET /v1/ledger/transitions.
-//
-// See [analysis.TransitionCountList].
-type TransitionCountList = analysis.TransitionCountList
-
-// AnalyticsService runs aggregate queries on the ledger.
-//
-// See [analysis.AnalyticsService].
-type AnalyticsService = analysis.AnalyticsService
-
-// ActionStatsList is the response to GET /v1/ledger/actions.
-//
-// See [analysis.ActionStatsList].
-type ActionStatsList = analysis.ActionStatsList
-
 // Limits on imported events.
 //
 // See [analysis.MaxIngest].
-const (
-	MaxIngest      = analysis.MaxIngest
-	MaxObservation = analysis.MaxObservation
-)
-
-// IngestStatus is the outcome of importing an item.
-//
-// See [analysis.IngestStatus].
-type IngestStatus = analysis.IngestStatus
+const MaxIngest = analysis.MaxIngest
 
 // The outcomes of importing an item.
 //
 // See [analysis.IngestAccepted].
-const (
-	IngestAccepted  = analysis.IngestAccepted
-	IngestDuplicate = analysis.IngestDuplicate
-	IngestDiscarded = analysis.IngestDiscarded
-	IngestDead      = analysis.IngestDead
-)
-
-// IngestResult is the result of importing one item.
-//
-// See [analysis.IngestResult].
-type IngestResult = analysis.IngestResult
-
-// Observation is an external event, normalized to Entropy's envelope.
-//
-// See [analysis.Observation].
-type Observation = analysis.Observation
-
-// DeadItem is an imported item that could not be normalized.
-//
-// See [analysis.DeadItem].
-type DeadItem = analysis.DeadItem
+const IngestAccepted = analysis.IngestAccepted
 
 // LedgerFilter selects events of the ledger, oldest first.
 //
 // See [analysis.LedgerFilter].
 type LedgerFilter = analysis.LedgerFilter
 
-// LedgerEntry is one event of the ledger.
-//
-// See [analysis.LedgerEntry].
-type LedgerEntry = analysis.LedgerEntry
-
-// OriginJournal is the origin of the ledger entries that come from the control plane's own journal.
-//
-// See [analysis.OriginJournal].
-const OriginJournal = analysis.OriginJournal
-
-// LedgerPage is one page of ledger entries.
-//
-// See [analysis.LedgerPage].
-type LedgerPage = analysis.LedgerPage
-
 // IngestService imports and stores external events.
 //
 // See [analysis.IngestService].
 type IngestService = analysis.IngestService
-
-// IngestRequest is the body of POST /v1/ingest.
-//
-// See [analysis.IngestRequest].
-type IngestRequest = analysis.IngestRequest
-
-// IngestReply is the response to POST /v1/ingest.
-//
-// See [analysis.IngestReply].
-type IngestReply = analysis.IngestReply
-
-// DeadItemList is a list of dead letters.
-//
-// See [analysis.DeadItemList].
-type DeadItemList = analysis.DeadItemList
 
 // The channels of the deviations that come from comparing workers and jobs with their peers.
 //
@@ -3666,73 +806,7 @@ type DeadItemList = analysis.DeadItemList
 const (
 	ChannelFailing = analysis.ChannelFailing
 	ChannelSlow    = analysis.ChannelSlow
-	ChannelFast    = analysis.ChannelFast
-	ChannelStuck   = analysis.ChannelStuck
 )
-
-// IsPeerChannel reports whether channel is one of the peer comparison channels.
-//
-// See [analysis.IsPeerChannel].
-func IsPeerChannel(channel string) bool { return analysis.IsPeerChannel(channel) }
-
-// The commands that remedy deviations found by peer comparison.
-//
-// See [analysis.CommandQuarantineForTenant].
-const (
-	CommandQuarantineForTenant = analysis.CommandQuarantineForTenant
-	CommandMarkSlow            = analysis.CommandMarkSlow
-	CommandRestartStuck        = analysis.CommandRestartStuck
-)
-
-// RuleMode determines how much a rule does automatically.
-//
-// See [analysis.RuleMode].
-type RuleMode = analysis.RuleMode
-
-// The rule modes, from least to most automatic.
-//
-// See [analysis.RuleObserve].
-const (
-	RuleObserve = analysis.RuleObserve
-	RuleSuggest = analysis.RuleSuggest
-	RuleAsk     = analysis.RuleAsk
-	RuleAct     = analysis.RuleAct
-)
-
-// The types of the events about rules.
-//
-// See [analysis.SuggestedType].
-const (
-	SuggestedType           = analysis.SuggestedType
-	SuggestionAcceptedType  = analysis.SuggestionAcceptedType
-	SuggestionDismissedType = analysis.SuggestionDismissedType
-	SuggestionRefusedType   = analysis.SuggestionRefusedType
-	RuleJudgedType          = analysis.RuleJudgedType
-	RuleDemotedType         = analysis.RuleDemotedType
-	RuleResetType           = analysis.RuleResetType
-	RuleStormType           = analysis.RuleStormType
-)
-
-// SuggestionState is the state of a suggestion.
-//
-// See [analysis.SuggestionState].
-type SuggestionState = analysis.SuggestionState
-
-// The states of a suggestion.
-//
-// See [analysis.SuggestionOpen].
-const (
-	SuggestionOpen      = analysis.SuggestionOpen
-	SuggestionRequested = analysis.SuggestionRequested
-	SuggestionDismissed = analysis.SuggestionDismissed
-	SuggestionExpired   = analysis.SuggestionExpired
-	SuggestionRefused   = analysis.SuggestionRefused
-)
-
-// SuggestionTTL is how long a suggestion may be accepted.
-//
-// See [analysis.SuggestionTTL].
-const SuggestionTTL = analysis.SuggestionTTL
 
 // Suggestion is an action that a rule proposes for a deviation.
 //
@@ -3744,119 +818,6 @@ type Suggestion = analysis.Suggestion
 // See [analysis.SuggestionFilter].
 type SuggestionFilter = analysis.SuggestionFilter
 
-// SuggestionList is a list of suggestions.
-//
-// See [analysis.SuggestionList].
-type SuggestionList = analysis.SuggestionList
-
-// RuleReport is the status of all rules.
-//
-// See [analysis.RuleReport].
-type RuleReport = analysis.RuleReport
-
-// StormReport is the status of the storm guard, which limits how many actions rules may request in a time window.
-//
-// See [analysis.StormReport].
-type StormReport = analysis.StormReport
-
-// RuleStatus is a rule with its counters, which cover the ledger's deviations from the last 28 days.
-//
-// See [analysis.RuleStatus].
-type RuleStatus = analysis.RuleStatus
-
-// RuleEntityState is the state of a rule for one entity.
-//
-// See [analysis.RuleEntityState].
-type RuleEntityState = analysis.RuleEntityState
-
-// HarmReport summarizes the effects of a rule's actions for one command and entity kind.
-//
-// See [analysis.HarmReport].
-type HarmReport = analysis.HarmReport
-
-// WorthReport is the precision and recall of a command's actions for one entity kind and channel.
-//
-// See [analysis.WorthReport].
-type WorthReport = analysis.WorthReport
-
-// RuleService manages rules and their suggestions.
-//
-// See [analysis.RuleService].
-type RuleService = analysis.RuleService
-
-// The event types under which the ledger stores the analyzer's findings.
-//
-// See [analysis.EntropyDeviation].
-const (
-	EntropyDeviation    = analysis.EntropyDeviation
-	EntropyRecovered    = analysis.EntropyRecovered
-	EntropyPredicted    = analysis.EntropyPredicted
-	EntropySourceSilent = analysis.EntropySourceSilent
-	EntropyPhi          = analysis.EntropyPhi
-	EntropyStarted      = analysis.EntropyStarted
-	EntropyAdopted      = analysis.EntropyAdopted
-)
-
-// EntropySchema is the current schema version of the analyzer's events.
-//
-// See [analysis.EntropySchema].
-const EntropySchema = analysis.EntropySchema
-
-// DeviationAttrs is the payload of an entropy.deviation event.
-//
-// See [analysis.DeviationAttrs].
-type DeviationAttrs = analysis.DeviationAttrs
-
-// EntropyModel is the name of the model that produces the findings.
-//
-// See [analysis.EntropyModel].
-const EntropyModel = analysis.EntropyModel
-
-// TimeWindow is a span of time.
-//
-// See [analysis.TimeWindow].
-type TimeWindow = analysis.TimeWindow
-
-// ExpectedGap describes the usual wait for an event, in milliseconds.
-//
-// See [analysis.ExpectedGap].
-type ExpectedGap = analysis.ExpectedGap
-
-// SuggestedAction is an action that might help.
-//
-// See [analysis.SuggestedAction].
-type SuggestedAction = analysis.SuggestedAction
-
-// RecoveredAttrs is the payload of an entropy.recovered event.
-//
-// See [analysis.RecoveredAttrs].
-type RecoveredAttrs = analysis.RecoveredAttrs
-
-// AdoptedAttrs is the payload of an entropy.adopted event.
-//
-// See [analysis.AdoptedAttrs].
-type AdoptedAttrs = analysis.AdoptedAttrs
-
-// PredictedAttrs is the payload of an entropy.predicted event.
-//
-// See [analysis.PredictedAttrs].
-type PredictedAttrs = analysis.PredictedAttrs
-
-// ExpectedStep is a step that may come next.
-//
-// See [analysis.ExpectedStep].
-type ExpectedStep = analysis.ExpectedStep
-
-// SourceSilentAttrs is the payload of an entropy.source_silent event, whose entity is "source:<system>".
-//
-// See [analysis.SourceSilentAttrs].
-type SourceSilentAttrs = analysis.SourceSilentAttrs
-
-// PhiAttrs is the payload of an entropy.phi event, whose entity is "system:phi".
-//
-// See [analysis.PhiAttrs].
-type PhiAttrs = analysis.PhiAttrs
-
 // Deviation is a detected anomaly and its current status.
 //
 // See [analysis.Deviation].
@@ -3867,11 +828,6 @@ type Deviation = analysis.Deviation
 // See [analysis.DeviationFilter].
 type DeviationFilter = analysis.DeviationFilter
 
-// DeviationList is a list of deviations.
-//
-// See [analysis.DeviationList].
-type DeviationList = analysis.DeviationList
-
 // EntropyStatus holds the analyzer's status and the system entropy.
 //
 // See [analysis.EntropyStatus].
@@ -3879,291 +835,13 @@ type EntropyStatus = analysis.EntropyStatus
 
 // The states of the analyzer.
 //
-// See [analysis.EntropyRebuilding].
-const (
-	EntropyRebuilding = analysis.EntropyRebuilding
-	EntropyLive       = analysis.EntropyLive
-)
-
-// EntropyHealth holds the analyzer's counters.
-//
-// See [analysis.EntropyHealth].
-type EntropyHealth = analysis.EntropyHealth
-
-// KindEntropy is the entropy of one entity kind.
-//
-// See [analysis.KindEntropy].
-type KindEntropy = analysis.KindEntropy
-
-// PhiPoint is the system entropy of a minute or an hour.
-//
-// See [analysis.PhiPoint].
-type PhiPoint = analysis.PhiPoint
-
-// EntropySource is a system that events come from.
-//
-// See [analysis.EntropySource].
-type EntropySource = analysis.EntropySource
-
-// EntropySeries compares the latest window of one step of an entity with its baseline.
-//
-// See [analysis.EntropySeries].
-type EntropySeries = analysis.EntropySeries
-
-// SeriesPoint summarizes the durations or values in one time interval.
-//
-// See [analysis.SeriesPoint].
-type SeriesPoint = analysis.SeriesPoint
-
-// EntropyRange is a range of durations.
-//
-// See [analysis.EntropyRange].
-type EntropyRange = analysis.EntropyRange
-
-// OutcomeShare is the frequency of one outcome of runs.
-//
-// See [analysis.OutcomeShare].
-type OutcomeShare = analysis.OutcomeShare
-
-// EntropyPrediction predicts the next step of a case.
-//
-// See [analysis.EntropyPrediction].
-type EntropyPrediction = analysis.EntropyPrediction
-
-// EffectQuery requests a comparison of the system entropy before and after a point in time.
-//
-// See [analysis.EffectQuery].
-type EffectQuery = analysis.EffectQuery
-
-// EntropyEffect compares the system entropy before and after a point in time, both for the affected entity kinds and for all other kinds, which serve as a control group.
-//
-// See [analysis.EntropyEffect].
-type EntropyEffect = analysis.EntropyEffect
+// See [analysis.EntropyLive].
+const EntropyLive = analysis.EntropyLive
 
 // EntropyService gives access to the results of anomaly detection.
 //
 // See [analysis.EntropyService].
 type EntropyService = analysis.EntropyService
-
-// EntropyCases summarizes the recent cases of an entity kind or an entity: their total durations, their waits and their step sequences.
-//
-// See [analysis.EntropyCases].
-type EntropyCases = analysis.EntropyCases
-
-// EntropyWait is the time between a step and the one after it.
-//
-// See [analysis.EntropyWait].
-type EntropyWait = analysis.EntropyWait
-
-// EntropyVariant describes the cases that had the same steps in the same order.
-//
-// See [analysis.EntropyVariant].
-type EntropyVariant = analysis.EntropyVariant
-
-// The default and maximum number of variants in a response.
-//
-// See [analysis.DefaultVariants].
-const (
-	DefaultVariants = analysis.DefaultVariants
-	MaxVariants     = analysis.MaxVariants
-)
-
-// EntropyGraph is the graph of transitions between the steps of one entity kind.
-//
-// See [analysis.EntropyGraph].
-type EntropyGraph = analysis.EntropyGraph
-
-// The roles of a node.
-//
-// See [analysis.GraphStep].
-const (
-	GraphStep  = analysis.GraphStep
-	GraphStart = analysis.GraphStart
-	GraphEnd   = analysis.GraphEnd
-	GraphOther = analysis.GraphOther
-)
-
-// GraphNode is a step, or the start or end of all cases.
-//
-// See [analysis.GraphNode].
-type GraphNode = analysis.GraphNode
-
-// GraphEdge is a transition.
-//
-// See [analysis.GraphEdge].
-type GraphEdge = analysis.GraphEdge
-
-// GraphChange records a change in the probability of a transition.
-//
-// See [analysis.GraphChange].
-type GraphChange = analysis.GraphChange
-
-// GraphLeftOut counts the nodes and edges omitted from a graph because of its size limits.
-//
-// See [analysis.GraphLeftOut].
-type GraphLeftOut = analysis.GraphLeftOut
-
-// The default and maximum numbers of nodes and edges in a graph.
-//
-// See [analysis.DefaultGraphNodes].
-const (
-	DefaultGraphNodes = analysis.DefaultGraphNodes
-	DefaultGraphEdges = analysis.DefaultGraphEdges
-	MaxGraphNodes     = analysis.MaxGraphNodes
-	MaxGraphEdges     = analysis.MaxGraphEdges
-)
-
-// EntropyDue is the expected time of an infrequent recurring step, and whether the step ran on time.
-//
-// See [analysis.EntropyDue].
-type EntropyDue = analysis.EntropyDue
-
-// EntropyDueList is a list of due times.
-//
-// See [analysis.EntropyDueList].
-type EntropyDueList = analysis.EntropyDueList
-
-// MaxDue is the maximum length of a list of due times.
-//
-// See [analysis.MaxDue].
-const MaxDue = analysis.MaxDue
-
-// DeviationGroup is a set of deviations that appear to share a cause.
-//
-// See [analysis.DeviationGroup].
-type DeviationGroup = analysis.DeviationGroup
-
-// GroupDeviations groups deviations that appear to share a cause.
-//
-// See [analysis.GroupDeviations].
-func GroupDeviations(all []Deviation) []DeviationGroup { return analysis.GroupDeviations(all) }
-
-// EntropyMuted is the type of the event that records an EntropyMute.
-//
-// See [analysis.EntropyMuted].
-const EntropyMuted = analysis.EntropyMuted
-
-// EntropyMute suppresses alarms for a period, such as maintenance or a holiday.
-//
-// See [analysis.EntropyMute].
-type EntropyMute = analysis.EntropyMute
-
-// The ways in which a mute repeats.
-//
-// See [analysis.MuteWeekly].
-const (
-	MuteWeekly = analysis.MuteWeekly
-	MuteYearly = analysis.MuteYearly
-	MuteRule   = analysis.MuteRule
-)
-
-// EntropyMuteList is a list of mutes.
-//
-// See [analysis.EntropyMuteList].
-type EntropyMuteList = analysis.EntropyMuteList
-
-// MuteService mutes alarms.
-//
-// See [analysis.MuteService].
-type MuteService = analysis.MuteService
-
-// Package service.
-
-// AsWorker wraps w so that every call is made as the principal who.
-//
-// See [service.AsWorker].
-func AsWorker(w WorkerService, who Principal) WorkerService { return service.AsWorker(w, who) }
-
-// Attention lists the problems that need a person's attention.
-//
-// See [service.Attention].
-type Attention = service.Attention
-
-// ConcernKind is the category of a Concern.
-//
-// See [service.ConcernKind].
-type ConcernKind = service.ConcernKind
-
-// The kinds of concerns.
-//
-// See [service.ConcernAlarm].
-const (
-	ConcernAlarm       = service.ConcernAlarm
-	ConcernWorker      = service.ConcernWorker
-	ConcernGPU         = service.ConcernGPU
-	ConcernApproval    = service.ConcernApproval
-	ConcernStuck       = service.ConcernStuck
-	ConcernIdle        = service.ConcernIdle
-	ConcernNever       = service.ConcernNever
-	ConcernFailed      = service.ConcernFailed
-	ConcernDeadLetters = service.ConcernDeadLetters
-	ConcernAnomaly     = service.ConcernAnomaly
-)
-
-// Concern is one problem that needs a person's attention.
-//
-// See [service.Concern].
-type Concern = service.Concern
-
-// Dismissal hides a concern from everybody until it happens again.
-//
-// See [service.Dismissal].
-type Dismissal = service.Dismissal
-
-// AttentionService is a Service that reports what needs attention.
-//
-// See [service.AttentionService].
-type AttentionService = service.AttentionService
-
-// ArrayFailures groups the failed members of an array by cause.
-//
-// See [service.ArrayFailures].
-type ArrayFailures = service.ArrayFailures
-
-// FailureCause is a group of members with the same reason, exit code and signal, and the same last line of stderr apart from its numbers.
-//
-// See [service.FailureCause].
-type FailureCause = service.FailureCause
-
-// DiskService is implemented by services that let tenants see and free their disk space.
-//
-// See [service.DiskService].
-type DiskService = service.DiskService
-
-// DiskUsage is the disk space that a tenant uses, in bytes.
-//
-// See [service.DiskUsage].
-type DiskUsage = service.DiskUsage
-
-// JobDiskUsage is the disk space that one job or array uses, including files that it shares with others.
-//
-// See [service.JobDiskUsage].
-type JobDiskUsage = service.JobDiskUsage
-
-// DeletedFiles is the outcome of a deletion.
-//
-// See [service.DeletedFiles].
-type DeletedFiles = service.DeletedFiles
-
-// NewDocument returns an empty document for the entity's kind, or nil if that kind is not stored as a document.
-//
-// See [service.NewDocument].
-func NewDocument(entity string) Document { return service.NewDocument(entity) }
-
-// KindFailover is the entity kind of a failover.
-//
-// See [service.KindFailover].
-const KindFailover = service.KindFailover
-
-// FailoverCompleted is the type of the event that a control plane records after it has taken over from another.
-//
-// See [service.FailoverCompleted].
-const FailoverCompleted = service.FailoverCompleted
-
-// FailoverAttrs describes a failover.
-//
-// See [service.FailoverAttrs].
-type FailoverAttrs = service.FailoverAttrs
 
 // Policy holds the cluster's scheduling, quota, command and retention settings.
 //
@@ -4172,92 +850,8 @@ type Policy = service.Policy
 
 // Values of Policy.Remedies and Status.Remedies.
 //
-// See [service.RemediesOn].
-const (
-	RemediesOn      = service.RemediesOn
-	RemediesSuggest = service.RemediesSuggest
-	RemediesOff     = service.RemediesOff
-)
-
-// Gate reserves slots for urgent jobs.
-//
-// See [service.Gate].
-type Gate = service.Gate
-
-// TenantPolicy holds a tenant's fair-share weight and limits.
-//
-// See [service.TenantPolicy].
-type TenantPolicy = service.TenantPolicy
-
-// QueuePolicy is the state and the limits of one queue.
-//
-// See [service.QueuePolicy].
-type QueuePolicy = service.QueuePolicy
-
-// WeekOf returns the start of the week that contains t: Monday at midnight UTC.
-//
-// See [service.WeekOf].
-func WeekOf(t time.Time) time.Time { return service.WeekOf(t) }
-
-// Defaults and limits of Policy.
-//
-// See [service.DefaultAgingStep].
-const (
-	DefaultAgingStep    = service.DefaultAgingStep
-	DefaultReserveAfter = service.DefaultReserveAfter
-	MaxPolicyEntries    = service.MaxPolicyEntries
-	MaxWeight           = service.MaxWeight
-)
-
-// KindPolicy is the entity kind of the policy; its one entity is PolicyID.
-//
-// See [service.KindPolicy].
-const (
-	KindPolicy    = service.KindPolicy
-	PolicyID      = service.PolicyID
-	PolicyChanged = service.PolicyChanged
-	PolicySchema  = service.PolicySchema
-)
-
-// TenantUse is a tenant's current resource usage.
-//
-// See [service.TenantUse].
-type TenantUse = service.TenantUse
-
-// TenantInfo holds a tenant's weight, limits and usage.
-//
-// See [service.TenantInfo].
-type TenantInfo = service.TenantInfo
-
-// TenantList is a list of tenants, by name.
-//
-// See [service.TenantList].
-type TenantList = service.TenantList
-
-// Retention determines how long finished jobs and actions are kept.
-//
-// See [service.Retention].
-type Retention = service.Retention
-
-// RetentionRule sets how long the finished jobs that match it are kept.
-//
-// See [service.RetentionRule].
-type RetentionRule = service.RetentionRule
-
-// MinRetention is the shortest retention period for jobs and actions.
-//
-// See [service.MinRetention].
-const MinRetention = service.MinRetention
-
-// PruneRequest applies the retention policy now.
-//
-// See [service.PruneRequest].
-type PruneRequest = service.PruneRequest
-
-// PruneReport summarizes the data that pruning deleted or, in a dry run, would delete.
-//
-// See [service.PruneReport].
-type PruneReport = service.PruneReport
+// See [service.RemediesSuggest].
+const RemediesSuggest = service.RemediesSuggest
 
 // Service is the control plane's API for users and programs. The control plane and Client both implement it and pass
 // the same conformance suite.
@@ -4344,11 +938,6 @@ type PruneReport = service.PruneReport
 //	go doc api/service.Service
 type Service = service.Service
 
-// WorkerService is the control plane's API for workers.
-//
-// See [service.WorkerService].
-type WorkerService = service.WorkerService
-
 // JobPage is one page of a listing.
 //
 // See [service.JobPage].
@@ -4391,133 +980,7 @@ type LogChunk = service.LogChunk
 // See [service.WorkerInfo].
 type WorkerInfo = service.WorkerInfo
 
-// DiskStatus describes the file system that holds the control plane's data directory, or its file store.
-//
-// See [service.DiskStatus].
-type DiskStatus = service.DiskStatus
-
-// BackupStatus is the status of the control plane's backups.
-//
-// See [service.BackupStatus].
-type BackupStatus = service.BackupStatus
-
 // Status summarizes the control plane's state.
 //
 // See [service.Status].
 type Status = service.Status
-
-// Alarm is a problem that a status reports.
-//
-// See [service.Alarm].
-type Alarm = service.Alarm
-
-// SecretWorkerService lets a worker fetch its jobs' secrets from the control plane.
-//
-// See [service.SecretWorkerService].
-type SecretWorkerService = service.SecretWorkerService
-
-// BusStatus is the status of the NATS bus, which carries events and actions.
-//
-// See [service.BusStatus].
-type BusStatus = service.BusStatus
-
-// StreamStatus is the status of one stream on the bus.
-//
-// See [service.StreamStatus].
-type StreamStatus = service.StreamStatus
-
-// RelayStatus is the progress of relaying the journal to one sink.
-//
-// See [service.RelayStatus].
-type RelayStatus = service.RelayStatus
-
-// UsageQuery selects a UsageReport.
-//
-// See [service.UsageQuery].
-type UsageQuery = service.UsageQuery
-
-// UsageReport is the resource use of a period, including that of pruned jobs.
-//
-// See [service.UsageReport].
-type UsageReport = service.UsageReport
-
-// UsageRow is the resource use of one user, tenant, queue or worker.
-//
-// See [service.UsageRow].
-type UsageRow = service.UsageRow
-
-// The headers of the HTTP API.
-//
-// See [service.HeaderAPI].
-const (
-	HeaderAPI       = service.HeaderAPI
-	HeaderWorkerKey = service.HeaderWorkerKey
-	APIVersion      = service.APIVersion
-)
-
-// See [service.MaxWait].
-const (
-	MaxWait     = service.MaxWait
-	MaxLogPiece = service.MaxLogPiece
-	MaxRequest  = service.MaxRequest
-)
-
-// SubmitBatch is the body of a batch submission.
-//
-// See [service.SubmitBatch].
-type SubmitBatch = service.SubmitBatch
-
-// SubmitResults answers a SubmitBatch, one result per submission, in order.
-//
-// See [service.SubmitResults].
-type SubmitResults = service.SubmitResults
-
-// WorkerRequest is the body of POST /v1/workers/{name}/{mode}.
-//
-// See [service.WorkerRequest].
-type WorkerRequest = service.WorkerRequest
-
-// PriorityRequest is the body of a request to change a job's priority.
-//
-// See [service.PriorityRequest].
-type PriorityRequest = service.PriorityRequest
-
-// WaitRequest is the body of a request to wait for several jobs.
-//
-// See [service.WaitRequest].
-type WaitRequest = service.WaitRequest
-
-// JobList is a list of jobs.
-//
-// See [service.JobList].
-type JobList = service.JobList
-
-// BlobList is a list of content hashes: the hashes to check in a request, or the missing ones in a response.
-//
-// See [service.BlobList].
-type BlobList = service.BlobList
-
-// ArtifactList is the list of a job's artifacts.
-//
-// See [service.ArtifactList].
-type ArtifactList = service.ArtifactList
-
-// WorkerList is the list of workers.
-//
-// See [service.WorkerList].
-type WorkerList = service.WorkerList
-
-// ItemResults answers a batch of ACKs or refusals, in order.
-//
-// See [service.ItemResults].
-type ItemResults = service.ItemResults
-
-// CompletionReplies answers a CompleteRequest, in order.
-//
-// See [service.CompletionReplies].
-type CompletionReplies = service.CompletionReplies
-
-// Stored is the response to an upload.
-//
-// See [service.Stored].
-type Stored = service.Stored

@@ -2,16 +2,15 @@ package entropy
 
 import (
 	"context"
-	"crypto/ed25519"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/json"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/transport"
 )
 
@@ -33,24 +32,17 @@ type ClientConfig struct {
 	// Discover, if set, is called when no known server answers, and returns URLs to which the control plane may have
 	// moved. They need not be trustworthy: Discover is used only if a CA pin and a cluster ID authenticate the server.
 	Discover func(ctx context.Context) []string
-	// Token is the credential sent with every call, such as an admin token or a worker's join token. It may be empty if
-	// WorkerKey is set. It may be a [Ticket], which bundles the secret with a CA pin and a cluster ID. Those two then
-	// authenticate the server, unless RootCAs, CAPin and ClusterID override them. Only the ticket's secret is sent. If the
-	// ticket has a pin, the secret is never sent to another host over plain HTTP.
+	// Token is the credential sent with every call. It may be an [auth.Ticket], which bundles the secret with a CA pin and a
+	// cluster ID. Those two then authenticate the server, unless RootCAs, CAPin and ClusterID override them. Only the
+	// ticket's secret is sent. If the ticket has a pin, the secret is never sent to another host over plain HTTP.
 	Token string
-	// WorkerKey is the worker's own credential. If set, WorkerService calls present it, and Register presents it
-	// together with Token.
-	WorkerKey string
-	// SigningKey, if set together with WorkerKey, signs WorkerService calls. After the first signed registration, the
-	// control plane rejects unsigned calls with that WorkerKey.
-	SigningKey ed25519.PrivateKey
 	// RootCAs holds the CAs that verify the server's certificate; nil means the system's.
 	RootCAs *x509.CertPool
 	// CAPin, if set, replaces RootCAs with a single trusted CA. It is the hex SHA-256 of that CA's public key
 	// (SubjectPublicKeyInfo), with an optional "sha256:" prefix.
 	CAPin string
 	// ClusterID, if set together with CAPin, requires the server's certificate to contain this cluster's
-	// [ControlPlaneURI]. This replaces host name verification, so the control plane can move to any address.
+	// [auth.ControlPlaneURI]. This replaces host name verification, so the control plane can move to any address.
 	ClusterID string
 	// ProxyCAs, if set together with CAPin, holds the CAs trusted for a TLS-terminating proxy. They apply if the server
 	// presents no pinned key, and its certificate must then name a host in Server. The cluster's own CAs are never
@@ -70,8 +62,8 @@ type ClientConfig struct {
 	// StallTimeout ends an upload or download that makes no progress; 0 means 2 min.
 	StallTimeout time.Duration
 	// Spawner identifies the job attempt in which this program runs, if any. Jobs submitted through the client become
-	// children of that job. A value set with [WithSpawner] takes precedence.
-	Spawner Spawner
+	// children of that job. A value set with [jobs.WithSpawner] takes precedence.
+	Spawner jobs.Spawner
 	// Epoch is the highest control plane epoch that the caller has seen, or 0. The epoch rises whenever a control plane
 	// starts or takes over. Responses with a lower epoch are rejected, because their sender has been superseded.
 	Epoch uint64
@@ -80,33 +72,30 @@ type ClientConfig struct {
 	OnEpoch func(epoch uint64)
 }
 
-// Client implements [Service] and [WorkerService] over HTTP. It is safe for concurrent use, reuses connections, and
+// Client implements [Service] over HTTP. It is safe for concurrent use, reuses connections, and
 // splits batches larger than MaxBatch. Every error is or wraps an [Error]. [CodeUnavailable] means that the request
 // did not reach the control plane; [CodeUnknown] means that a mutating call may have taken effect.
 //
 // Start with [Client.Spawn], which submits a job and returns its [Handle]. [Service] documents the main methods.
 type Client struct {
 	transport transport.Client
-	spawner   Spawner
+	spawner   jobs.Spawner
 }
 
-var (
-	_ Service       = (*Client)(nil)
-	_ WorkerService = (*Client)(nil)
-)
+var _ Service = (*Client)(nil)
 
 // NewClient returns a client of the control plane at conf.Server. It opens no
 // connection.
 func NewClient(conf ClientConfig) (*Client, error) {
 	c := &Client{spawner: conf.Spawner}
-	if err := c.transport.Init(transport.Config(conf)); err != nil {
+	if err := c.transport.Init(transport.Config{Options: transport.Options(conf)}); err != nil {
 		return nil, err
 	}
 	return c, nil
 }
 
 // WithToken returns a client like c that sends another token. The two share their connections, and thus any client
-// certificate. The server is verified as for c, even if the token is a [Ticket] with another pin.
+// certificate. The server is verified as for c, even if the token is a [auth.Ticket] with another pin.
 func (c *Client) WithToken(token string) (*Client, error) {
 	other := &Client{spawner: c.spawner}
 	if err := other.transport.InitFrom(&c.transport, token); err != nil {
@@ -119,22 +108,18 @@ func (c *Client) WithToken(token string) (*Client, error) {
 func (c *Client) Server() string { return c.transport.Server() }
 
 // Servers returns all URLs at which the client looks for its control plane: the one in use, those of [ClientConfig],
-// and those that the control plane has announced in [HeaderPlanes].
+// and those that the control plane has announced in [service.HeaderPlanes].
 func (c *Client) Servers() (servers []string) { return c.transport.Servers() }
 
 // SetServer switches the client to a new address of the same control plane. The pin and cluster ID from [ClientConfig]
-// still apply. In-flight worker calls and long polls fail as if the connection had broken, because they would
+// still apply. In-flight long polls fail as if the connection had broken, because they would
 // otherwise hang at a dead address until they time out. Other in-flight calls continue.
 func (c *Client) SetServer(server string) error { return c.transport.SetServer(server) }
-
-// SetCAPin replaces the pinned CA for new connections, as is needed after a CA rotation. It has no effect on a client
-// created without [ClientConfig.CAPin].
-func (c *Client) SetCAPin(pin string) error { return c.transport.SetCAPin(pin) }
 
 // CloseIdle closes the connections that no call is using.
 func (c *Client) CloseIdle() { c.transport.CloseIdle() }
 
-// APILevel returns the [service.APILevel] of the control plane that answered last. It makes no request, and known is
+// APILevel returns the [core.Level] of the control plane that answered last. It makes no request, and known is
 // false until one has been answered.
 func (c *Client) APILevel() (level int, known bool) { return c.transport.APILevel() }
 
@@ -145,23 +130,6 @@ func (c *Client) Saw(pos Position) { c.transport.Saw(pos) }
 // Proxy returns a reverse proxy to the control plane, for a local browser that does not trust the cluster's CA. The
 // proxy verifies the server as the client does and follows a failover. It does not add the client's credential.
 func (c *Client) Proxy() http.Handler { return c.transport.Proxy() }
-
-// HeaderEpoch carries the control plane's epoch on every response. The epoch rises whenever a control plane starts or takes
-// over. In requests, the client sends the newest journal [Position] that it has seen, or just the epoch if it knows no more.
-// This lets a control plane detect that it has been superseded or is running on an outdated copy of the data.
-const HeaderEpoch = "Entropy-Epoch"
-
-// HeaderPosition carries the journal's durable [Position] on every response to an authenticated caller.
-const HeaderPosition = "Entropy-Position"
-
-// HeaderPlanes lists the addresses of a control plane and its synchronous standby as HOST:PORT, separated by spaces. A
-// control plane that has such a standby sets it on responses to authenticated callers.
-const HeaderPlanes = "Entropy-Planes"
-
-// HeaderReach is a header of a worker's heartbeats. Its value is "true" or "false", depending on whether the worker can
-// reach the standby, followed by a space and the [HeaderPlanes] value that it checked. It is not a field of the body,
-// because a standby of an earlier release may take over and would refuse the unknown field.
-const HeaderReach = "Entropy-Reach"
 
 // ErrProxyLimit is wrapped by the [CodeTooLarge] error of a request that a proxy rejected
 // because of its size. The control plane has not seen the request.
@@ -176,30 +144,6 @@ func fetch[T any](ctx context.Context, c *Client, q call) (answer T, err error) 
 	q.Out = &answer
 	err = c.call(ctx, q)
 	return answer, err
-}
-
-// splitBodies splits encoded items into batches of at most MaxBatch items and about MaxRequest/2 bytes. A larger item
-// gets a batch of its own.
-func splitBodies(items []json.RawMessage) [][]json.RawMessage {
-	var parts [][]json.RawMessage
-	start, size := 0, 0
-	for i, b := range items {
-		if i > start && (i-start == MaxBatch || size+len(b) > MaxRequest/2) {
-			parts = append(parts, items[start:i])
-			start, size = i, 0
-		}
-		size += len(b) + 1
-	}
-	if start < len(items) {
-		parts = append(parts, items[start:])
-	}
-	return parts
-}
-
-// miscount returns the error for a response with the wrong number of results.
-func (c *Client) miscount(want, got int) error {
-	return Errorf(CodeUnknown, "%s answered %d items with %d results", c.Server(), want, got).
-		WithHint("check that the client and the control plane run compatible releases")
 }
 
 func jobPath(id JobID, rest string) string { return "/v1/jobs/" + url.PathEscape(string(id)) + rest }

@@ -7,28 +7,30 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 var (
-	_ ActorService = (*Client)(nil)
-	_ StateService = (*Client)(nil)
+	_ jobs.ActorService = (*Client)(nil)
+	_ jobs.StateService = (*Client)(nil)
 )
 
 // Actor returns the ID of the job whose token the client uses, or "" if the token is not a job token.
 func (c *Client) Actor() JobID { return c.transport.Actor() }
 
-// Send implements [ActorService]. It generates an idempotency key if the message has none, so that a repeated request
+// Send implements [jobs.ActorService]. It generates an idempotency key if the message has none, so that a repeated request
 // does not store the message twice.
-func (c *Client) Send(ctx context.Context, to JobID, m Outgoing) (Sent, error) {
+func (c *Client) Send(ctx context.Context, to JobID, m jobs.Outgoing) (jobs.Sent, error) {
 	if m.Key == "" {
 		m.Key = NewID()
 	}
-	return fetch[Sent](ctx, c, call{Method: "POST", Path: jobPath(to, "/messages"), Body: m, Mutates: true, Repeatable: true})
+	return fetch[jobs.Sent](ctx, c, call{Method: "POST", Path: jobPath(to, "/messages"), Body: m, Mutates: true, Repeatable: true})
 }
 
-// Receive implements [ActorService].
-func (c *Client) Receive(ctx context.Context, m MailQuery) (MailPage, error) {
+// Receive implements [jobs.ActorService].
+func (c *Client) Receive(ctx context.Context, m jobs.MailQuery) (jobs.MailPage, error) {
 	q := url.Values{}
 	if m.After != nil {
 		q.Set("after", strconv.FormatUint(*m.After, 10))
@@ -43,7 +45,7 @@ func (c *Client) Receive(ctx context.Context, m MailQuery) (MailPage, error) {
 		q.Set("while_children", "true")
 	}
 	setInt(q, "limit", int64(m.Limit))
-	m.Wait = min(m.Wait, MaxWait)
+	m.Wait = min(m.Wait, service.MaxWait)
 	setWait(q, m.Wait)
 	header := http.Header{}
 	if m.Timeout != nil { // use a header, because older releases reject unknown query parameters
@@ -53,49 +55,49 @@ func (c *Client) Receive(ctx context.Context, m MailQuery) (MailPage, error) {
 		}
 		header.Set("Entropy-Receive-Timeout", timeout)
 	}
-	return fetch[MailPage](ctx, c, call{Method: "GET", Path: jobPath(m.JobID, "/messages"), Query: q, Header: header, Wait: m.Wait})
+	return fetch[jobs.MailPage](ctx, c, call{Method: "GET", Path: jobPath(m.JobID, "/messages"), Query: q, Header: header, Wait: m.Wait})
 }
 
 func replyPath(id JobID, number uint64) string {
 	return jobPath(id, "/messages/"+strconv.FormatUint(number, 10)+"/reply")
 }
 
-// Reply implements [ActorService].
-func (c *Client) Reply(ctx context.Context, id JobID, number uint64, r MailReply) error {
+// Reply implements [jobs.ActorService].
+func (c *Client) Reply(ctx context.Context, id JobID, number uint64, r jobs.MailReply) error {
 	return c.call(ctx, call{Method: "POST", Path: replyPath(id, number), Body: r, Mutates: true, Repeatable: true})
 }
 
-// AwaitReply implements [ActorService].
-func (c *Client) AwaitReply(ctx context.Context, id JobID, number uint64, wait time.Duration) (MailReply, error) {
+// AwaitReply implements [jobs.ActorService].
+func (c *Client) AwaitReply(ctx context.Context, id JobID, number uint64, wait time.Duration) (jobs.MailReply, error) {
 	q := url.Values{}
-	wait = min(wait, MaxWait)
+	wait = min(wait, service.MaxWait)
 	setWait(q, wait)
-	return fetch[MailReply](ctx, c, call{Method: "GET", Path: replyPath(id, number), Query: q, Wait: wait})
+	return fetch[jobs.MailReply](ctx, c, call{Method: "GET", Path: replyPath(id, number), Query: q, Wait: wait})
 }
 
-// DoneWithMail implements [ActorService].
-func (c *Client) DoneWithMail(ctx context.Context, id JobID, d MailDone) error {
+// DoneWithMail implements [jobs.ActorService].
+func (c *Client) DoneWithMail(ctx context.Context, id JobID, d jobs.MailDone) error {
 	return c.call(ctx, call{Method: "POST", Path: jobPath(id, "/messages/done"), Body: d, Mutates: true, Repeatable: true})
 }
 
-// Signal implements [ActorService].
-func (c *Client) Signal(ctx context.Context, id JobID, r SignalRequest) error {
+// Signal implements [jobs.ActorService].
+func (c *Client) Signal(ctx context.Context, id JobID, r jobs.SignalRequest) error {
 	return c.call(ctx, call{Method: "POST", Path: jobPath(id, "/signal"), Body: r, Mutates: true})
 }
 
-// SaveState implements [StateService].
-func (c *Client) SaveState(ctx context.Context, id JobID, s ActorState) error {
+// SaveState implements [jobs.StateService].
+func (c *Client) SaveState(ctx context.Context, id JobID, s jobs.ActorState) error {
 	return c.call(ctx, call{Method: "POST", Path: jobPath(id, "/state"), Body: s, Mutates: true, Repeatable: true})
 }
 
-// LoadState implements [StateService].
-func (c *Client) LoadState(ctx context.Context, id JobID) (ActorState, error) {
-	return fetch[ActorState](ctx, c, call{Method: "GET", Path: jobPath(id, "/state")})
+// LoadState implements [jobs.StateService].
+func (c *Client) LoadState(ctx context.Context, id JobID) (jobs.ActorState, error) {
+	return fetch[jobs.ActorState](ctx, c, call{Method: "GET", Path: jobPath(id, "/state")})
 }
 
-// Ends implements [StateService].
-func (c *Client) Ends(ctx context.Context, id JobID, q EndQuery) (EndPage, error) {
-	return fetch[EndPage](ctx, c, call{Method: "POST", Path: jobPath(id, "/ends"), Body: q, Wait: min(q.Wait.D(), MaxWait), Repeatable: true})
+// Ends implements [jobs.StateService].
+func (c *Client) Ends(ctx context.Context, id JobID, q jobs.EndQuery) (jobs.EndPage, error) {
+	return fetch[jobs.EndPage](ctx, c, call{Method: "POST", Path: jobPath(id, "/ends"), Body: q, Wait: min(q.Wait.D(), service.MaxWait), Repeatable: true})
 }
 
 // InspectActor implements [jobs.ActorInspector].
@@ -115,7 +117,7 @@ var (
 
 // DefineKind implements [jobs.KindService].
 func (c *Client) DefineKind(ctx context.Context, kind string, spec JobSpec) error {
-	if err := ValidateID("kind", kind); err != nil {
+	if err := core.ValidateID("kind", kind); err != nil {
 		return err
 	}
 	return c.call(ctx, call{Method: "PUT", Path: "/v1/kinds/" + kind, Body: &spec, Mutates: true, Repeatable: true})
@@ -127,7 +129,7 @@ func (c *Client) SendNamed(ctx context.Context, m jobs.NamedMessage) (jobs.Named
 	if m.Key == "" {
 		m.Key = NewID()
 	}
-	return fetch[jobs.NamedReceipt](ctx, c, call{Method: "POST", Path: "/v1/actors/messages", Body: &m, Wait: min(m.Wait.D(), MaxWait),
+	return fetch[jobs.NamedReceipt](ctx, c, call{Method: "POST", Path: "/v1/actors/messages", Body: &m, Wait: min(m.Wait.D(), service.MaxWait),
 		Mutates: true, Repeatable: true})
 }
 
@@ -142,7 +144,7 @@ func (c *Client) NamedActor(ctx context.Context, tenant string, name jobs.ActorN
 
 // CommitTurns implements [jobs.TurnService].
 func (c *Client) CommitTurns(ctx context.Context, id JobID, commit jobs.TurnCommit) (jobs.TurnBatch, error) {
-	return fetch[jobs.TurnBatch](ctx, c, call{Method: "POST", Path: jobPath(id, "/turns"), Body: &commit, Wait: MaxWait, Mutates: true, Repeatable: true})
+	return fetch[jobs.TurnBatch](ctx, c, call{Method: "POST", Path: jobPath(id, "/turns"), Body: &commit, Wait: service.MaxWait, Mutates: true, Repeatable: true})
 }
 
 // Kinds lists a tenant's kinds of actors, sorted by tenant and name. An empty tenant means all that the caller may see.
@@ -156,7 +158,7 @@ func (c *Client) Kinds(ctx context.Context, tenant string) ([]jobs.ActorKind, er
 // DeleteKind deletes a kind of actor. An empty tenant means the caller's. The error is CodeConflict if the kind has
 // unfinished actors. Deleting it again changes nothing.
 func (c *Client) DeleteKind(ctx context.Context, tenant, kind string) error {
-	if err := ValidateID("kind", kind); err != nil {
+	if err := core.ValidateID("kind", kind); err != nil {
 		return err
 	}
 	return c.call(ctx, call{Method: "DELETE", Path: "/v1/kinds/" + kind, Query: url.Values{"tenant": {tenant}}, Mutates: true, Repeatable: true})

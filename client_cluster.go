@@ -5,6 +5,11 @@ import (
 	"io"
 	"net/url"
 	"time"
+
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // Status implements [Service].
@@ -12,19 +17,19 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 	return fetch[Status](ctx, c, call{Method: "GET", Path: "/v1/status"})
 }
 
-// Attention implements [AttentionService]. Control planes of earlier releases answer CodeNotFound.
-func (c *Client) Attention(ctx context.Context) (Attention, error) {
-	return fetch[Attention](ctx, c, call{Method: "GET", Path: "/v1/attention"})
+// Attention implements [service.AttentionService]. Control planes of earlier releases answer CodeNotFound.
+func (c *Client) Attention(ctx context.Context) (service.Attention, error) {
+	return fetch[service.Attention](ctx, c, call{Method: "GET", Path: "/v1/attention"})
 }
 
 // Dismiss hides one of the problems that [Client.Attention] lists, from all users, until the problem happens again.
-func (c *Client) Dismiss(ctx context.Context, d Dismissal) error {
+func (c *Client) Dismiss(ctx context.Context, d service.Dismissal) error {
 	return c.call(ctx, call{Method: "POST", Path: "/v1/attention/dismiss", Body: d, Mutates: true, Repeatable: true})
 }
 
 // Workers implements [Service].
 func (c *Client) Workers(ctx context.Context) ([]WorkerInfo, error) {
-	reply, err := fetch[WorkerList](ctx, c, call{Method: "GET", Path: "/v1/workers"})
+	reply, err := fetch[service.WorkerList](ctx, c, call{Method: "GET", Path: "/v1/workers"})
 	return reply.Workers, err
 }
 
@@ -32,24 +37,24 @@ func (c *Client) Workers(ctx context.Context) ([]WorkerInfo, error) {
 func (c *Client) SetWorker(ctx context.Context, id WorkerID, mode WorkerMode, op Operation) (WorkerInfo, error) {
 	var info WorkerInfo
 	path := "/v1/workers/" + url.PathEscape(string(id)) + "/" + url.PathEscape(string(mode))
-	err := c.call(ctx, call{Method: "POST", Path: path, Body: WorkerRequest(op), Out: &info, Mutates: true, Repeatable: op.ID != ""})
+	err := c.call(ctx, call{Method: "POST", Path: path, Body: service.WorkerRequest(op), Out: &info, Mutates: true, Repeatable: op.ID != ""})
 	return info, err
 }
 
 // Members returns the nodes that the control plane knows through the gossip protocol. Control planes come first, and
 // each group is sorted by name. The list is empty if the control plane does not use gossip.
-func (c *Client) Members(ctx context.Context) (MemberList, error) {
-	return fetch[MemberList](ctx, c, call{Method: "GET", Path: "/v1/members"})
+func (c *Client) Members(ctx context.Context) (auth.MemberList, error) {
+	return fetch[auth.MemberList](ctx, c, call{Method: "GET", Path: "/v1/members"})
 }
 
-// History returns the timeline of all workers for the given recent period, at most [MaxHistory].
-func (c *Client) History(ctx context.Context, since time.Duration) (History, error) {
-	return fetch[History](ctx, c, call{Method: "GET", Path: "/v1/history", Query: url.Values{"since": {since.String()}}})
+// History returns the timeline of all workers for the given recent period, at most [jobs.MaxHistory].
+func (c *Client) History(ctx context.Context, since time.Duration) (jobs.History, error) {
+	return fetch[jobs.History](ctx, c, call{Method: "GET", Path: "/v1/history", Query: url.Values{"since": {since.String()}}})
 }
 
 // Waiting returns the reasons why jobs are waiting, most common first.
-func (c *Client) Waiting(ctx context.Context) ([]Waiting, error) {
-	list, err := fetch[WaitingList](ctx, c, call{Method: "GET", Path: "/v1/waiting"})
+func (c *Client) Waiting(ctx context.Context) ([]jobs.Waiting, error) {
+	list, err := fetch[jobs.WaitingList](ctx, c, call{Method: "GET", Path: "/v1/waiting"})
 	return list.Waiting, err
 }
 
@@ -70,13 +75,13 @@ func (c *Client) SetPolicy(ctx context.Context, p Policy, op Operation) (Policy,
 }
 
 // Tenants lists the tenants that have a limit or any current usage. A caller with the user level sees only their own.
-func (c *Client) Tenants(ctx context.Context) ([]TenantInfo, error) {
-	list, err := fetch[TenantList](ctx, c, call{Method: "GET", Path: "/v1/tenants"})
+func (c *Client) Tenants(ctx context.Context) ([]service.TenantInfo, error) {
+	list, err := fetch[service.TenantList](ctx, c, call{Method: "GET", Path: "/v1/tenants"})
 	return list.Tenants, err
 }
 
 // Usage returns the resource usage over a period. A user sees only the usage of their own tenant.
-func (c *Client) Usage(ctx context.Context, q UsageQuery) (UsageReport, error) {
+func (c *Client) Usage(ctx context.Context, q service.UsageQuery) (service.UsageReport, error) {
 	query := url.Values{}
 	for key, value := range map[string]string{"by": q.By, "tenant": q.Tenant} {
 		if value != "" {
@@ -88,18 +93,18 @@ func (c *Client) Usage(ctx context.Context, q UsageQuery) (UsageReport, error) {
 			query.Set(key, at.UTC().Format(time.RFC3339))
 		}
 	}
-	return fetch[UsageReport](ctx, c, call{Method: "GET", Path: "/v1/usage", Query: query, Wait: MaxWait})
+	return fetch[service.UsageReport](ctx, c, call{Method: "GET", Path: "/v1/usage", Query: query, Wait: service.MaxWait})
 }
 
 // Prune deletes the data that exceeds the retention policy. A dry run reports what would be deleted. A real run
 // continues in the background; Pruned reports its status.
-func (c *Client) Prune(ctx context.Context, r PruneRequest) (PruneReport, error) {
-	return fetch[PruneReport](ctx, c, call{Method: "POST", Path: "/v1/prune", Body: r, Mutates: true, Repeatable: true})
+func (c *Client) Prune(ctx context.Context, r service.PruneRequest) (service.PruneReport, error) {
+	return fetch[service.PruneReport](ctx, c, call{Method: "POST", Path: "/v1/prune", Body: r, Mutates: true, Repeatable: true})
 }
 
 // Pruned returns the report of the last pruning run.
-func (c *Client) Pruned(ctx context.Context) (PruneReport, error) {
-	return fetch[PruneReport](ctx, c, call{Method: "GET", Path: "/v1/prune"})
+func (c *Client) Pruned(ctx context.Context) (service.PruneReport, error) {
+	return fetch[service.PruneReport](ctx, c, call{Method: "GET", Path: "/v1/prune"})
 }
 
 // Standby opens a replication stream: first the parts of the data directory that the standby is missing, then each
@@ -124,11 +129,11 @@ func (c *Client) Fence(ctx context.Context, f Fence) error {
 }
 
 // JoinAsStandby asks the control plane to take a new data directory as its synchronous standby.
-func (c *Client) JoinAsStandby(ctx context.Context, r StandbyJoin) (StandbyInvitation, error) {
-	return fetch[StandbyInvitation](ctx, c, call{Method: "POST", Path: "/v1/standby/join", Body: r, Mutates: true, Repeatable: true})
+func (c *Client) JoinAsStandby(ctx context.Context, r core.StandbyJoin) (core.StandbyInvitation, error) {
+	return fetch[core.StandbyInvitation](ctx, c, call{Method: "POST", Path: "/v1/standby/join", Body: r, Mutates: true, Repeatable: true})
 }
 
 // ReportStandby tells the control plane that its asynchronous standby is up to date.
-func (c *Client) ReportStandby(ctx context.Context, r StandbyReport) error {
+func (c *Client) ReportStandby(ctx context.Context, r core.StandbyReport) error {
 	return c.call(ctx, call{Method: "POST", Path: "/v1/standby/report", Body: r, Mutates: true, Repeatable: true})
 }

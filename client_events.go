@@ -7,7 +7,9 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // RequestAction implements [Service].
@@ -39,7 +41,7 @@ func (c *Client) Actions(ctx context.Context, f ActionFilter) (ActionPage, error
 func (c *Client) WaitAction(ctx context.Context, id ActionID, max time.Duration) (ActionInfo, error) {
 	deadline := time.Now().Add(max)
 	for {
-		left := min(time.Until(deadline), MaxWait)
+		left := min(time.Until(deadline), service.MaxWait)
 		q := url.Values{}
 		if left > 0 {
 			q.Set("wait", left.String())
@@ -89,7 +91,7 @@ func (c *Client) ReplayDeadLetter(ctx context.Context, id string, op Operation) 
 	return fetch[ActionResult](ctx, c, call{Method: "POST", Path: deadLetterPath(id, "/replay"), Body: op, Mutates: true, Repeatable: true})
 }
 
-// ForceReplay implements [ReplayForcer].
+// ForceReplay implements [actions.ReplayForcer].
 func (c *Client) ForceReplay(ctx context.Context, id string, op Operation) (ActionResult, error) {
 	return fetch[ActionResult](ctx, c, call{Method: "POST", Path: deadLetterPath(id, "/force-replay"), Body: op, Mutates: true, Repeatable: true})
 }
@@ -111,36 +113,36 @@ func actionPath(id ActionID, rest string) string {
 func deadLetterPath(id, rest string) string { return "/v1/dlq/" + url.PathEscape(id) + rest }
 
 // Commands lists the available action commands, sorted by name.
-func (c *Client) Commands(ctx context.Context) ([]CommandInfo, error) {
-	list, err := fetch[CommandList](ctx, c, call{Method: "GET", Path: "/v1/commands"})
+func (c *Client) Commands(ctx context.Context) ([]actions.CommandInfo, error) {
+	list, err := fetch[actions.CommandList](ctx, c, call{Method: "GET", Path: "/v1/commands"})
 	return list.Commands, err
 }
 
 // Executors lists the authorized and recently active executors, sorted by name.
-func (c *Client) Executors(ctx context.Context) ([]ExecutorInfo, error) {
-	list, err := fetch[ExecutorList](ctx, c, call{Method: "GET", Path: "/v1/executors"})
+func (c *Client) Executors(ctx context.Context) ([]actions.ExecutorInfo, error) {
+	list, err := fetch[actions.ExecutorList](ctx, c, call{Method: "GET", Path: "/v1/executors"})
 	return list.Executors, err
 }
 
 var (
-	_ IngestService    = (*Client)(nil)
-	_ AnalyticsService = (*Client)(nil)
+	_ IngestService             = (*Client)(nil)
+	_ analysis.AnalyticsService = (*Client)(nil)
 )
 
 // Ingest implements [IngestService]. It is idempotent, because items are deduplicated by ID or by content.
-func (c *Client) Ingest(ctx context.Context, items []json.RawMessage) ([]IngestResult, error) {
-	return c.IngestFile(ctx, IngestRequest{Items: items})
+func (c *Client) Ingest(ctx context.Context, items []json.RawMessage) ([]analysis.IngestResult, error) {
+	return c.IngestFile(ctx, analysis.IngestRequest{Items: items})
 }
 
 // IngestFile implements [IngestService].
-func (c *Client) IngestFile(ctx context.Context, r IngestRequest) ([]IngestResult, error) {
-	reply, err := fetch[IngestReply](ctx, c, call{Method: "POST", Path: "/v1/ingest", Body: r, Mutates: true, Repeatable: true})
+func (c *Client) IngestFile(ctx context.Context, r analysis.IngestRequest) ([]analysis.IngestResult, error) {
+	reply, err := fetch[analysis.IngestReply](ctx, c, call{Method: "POST", Path: "/v1/ingest", Body: r, Mutates: true, Repeatable: true})
 	return reply.Results, err
 }
 
 // Ledger implements [IngestService].
-func (c *Client) Ledger(ctx context.Context, f LedgerFilter) (LedgerPage, error) {
-	var page LedgerPage
+func (c *Client) Ledger(ctx context.Context, f LedgerFilter) (analysis.LedgerPage, error) {
+	var page analysis.LedgerPage
 	q := url.Values{}
 	setInt(q, "after", int64(f.After))
 	setInt(q, "limit", int64(f.Limit))
@@ -154,9 +156,9 @@ func (c *Client) Ledger(ctx context.Context, f LedgerFilter) (LedgerPage, error)
 	return page, err
 }
 
-// ActionStats implements [AnalyticsService].
-func (c *Client) ActionStats(ctx context.Context, f ActionStatsFilter) ([]ActionStats, error) {
-	var list ActionStatsList
+// ActionStats implements [analysis.AnalyticsService].
+func (c *Client) ActionStats(ctx context.Context, f analysis.ActionStatsFilter) ([]analysis.ActionStats, error) {
+	var list analysis.ActionStatsList
 	q := url.Values{}
 	setInt(q, "limit", int64(f.Limit))
 	for key, text := range map[string]string{"command": f.Command, "tenant": f.Tenant} {
@@ -169,19 +171,19 @@ func (c *Client) ActionStats(ctx context.Context, f ActionStatsFilter) ([]Action
 	return list.Actions, err
 }
 
-// Steps implements [AnalyticsService].
-func (c *Client) Steps(ctx context.Context, f StepFilter) ([]StepCounts, error) {
-	list, err := fetch[StepCountsList](ctx, c, call{Method: "GET", Path: "/v1/ledger/steps", Query: stepQuery(f)})
+// Steps implements [analysis.AnalyticsService].
+func (c *Client) Steps(ctx context.Context, f analysis.StepFilter) ([]analysis.StepCounts, error) {
+	list, err := fetch[analysis.StepCountsList](ctx, c, call{Method: "GET", Path: "/v1/ledger/steps", Query: stepQuery(f)})
 	return list.Steps, err
 }
 
-// Transitions implements [AnalyticsService].
-func (c *Client) Transitions(ctx context.Context, f StepFilter) ([]TransitionCount, error) {
-	list, err := fetch[TransitionCountList](ctx, c, call{Method: "GET", Path: "/v1/ledger/transitions", Query: stepQuery(f)})
+// Transitions implements [analysis.AnalyticsService].
+func (c *Client) Transitions(ctx context.Context, f analysis.StepFilter) ([]analysis.TransitionCount, error) {
+	list, err := fetch[analysis.TransitionCountList](ctx, c, call{Method: "GET", Path: "/v1/ledger/transitions", Query: stepQuery(f)})
 	return list.Transitions, err
 }
 
-func stepQuery(f StepFilter) url.Values {
+func stepQuery(f analysis.StepFilter) url.Values {
 	q := url.Values{}
 	setInt(q, "least", int64(f.Least))
 	setInt(q, "limit", int64(f.Limit))
@@ -195,8 +197,8 @@ func stepQuery(f StepFilter) url.Values {
 }
 
 // DeadItems implements [IngestService].
-func (c *Client) DeadItems(ctx context.Context, after int64, limit int) ([]DeadItem, error) {
-	var list DeadItemList
+func (c *Client) DeadItems(ctx context.Context, after int64, limit int) ([]analysis.DeadItem, error) {
+	var list analysis.DeadItemList
 	q := url.Values{}
 	setInt(q, "after", after)
 	setInt(q, "limit", int64(limit))
@@ -205,8 +207,8 @@ func (c *Client) DeadItems(ctx context.Context, after int64, limit int) ([]DeadI
 }
 
 // ReplayDeadItem implements [IngestService].
-func (c *Client) ReplayDeadItem(ctx context.Context, id int64) (IngestResult, error) {
-	return fetch[IngestResult](ctx, c, call{Method: "POST", Path: deadItemPath(id) + "/replay", Mutates: true})
+func (c *Client) ReplayDeadItem(ctx context.Context, id int64) (analysis.IngestResult, error) {
+	return fetch[analysis.IngestResult](ctx, c, call{Method: "POST", Path: deadItemPath(id) + "/replay", Mutates: true})
 }
 
 // DropDeadItem implements [IngestService].
@@ -261,7 +263,7 @@ func (c *Client) Entropy(ctx context.Context, digest bool) (EntropyStatus, error
 
 // Deviations implements [EntropyService].
 func (c *Client) Deviations(ctx context.Context, f DeviationFilter) ([]Deviation, error) {
-	var list DeviationList
+	var list analysis.DeviationList
 	q := url.Values{}
 	setInt(q, "limit", int64(f.Limit))
 	for key, s := range map[string]string{"entity": f.Entity, "step": f.Step, "channel": f.Channel} {
@@ -281,25 +283,25 @@ func (c *Client) Deviations(ctx context.Context, f DeviationFilter) ([]Deviation
 	return list.Deviations, err
 }
 
-// Mute implements [MuteService].
-func (c *Client) Mute(ctx context.Context, m EntropyMute) (EntropyMute, error) {
-	return fetch[EntropyMute](ctx, c, call{Method: "POST", Path: "/v1/entropy/mutes", Body: m, Mutates: true})
+// Mute implements [analysis.MuteService].
+func (c *Client) Mute(ctx context.Context, m analysis.EntropyMute) (analysis.EntropyMute, error) {
+	return fetch[analysis.EntropyMute](ctx, c, call{Method: "POST", Path: "/v1/entropy/mutes", Body: m, Mutates: true})
 }
 
-// Unmute implements [MuteService].
+// Unmute implements [analysis.MuteService].
 func (c *Client) Unmute(ctx context.Context, id string) error {
 	return c.call(ctx, call{Method: "DELETE", Path: "/v1/entropy/mutes/" + url.PathEscape(id), Mutates: true})
 }
 
-// Mutes implements [MuteService].
-func (c *Client) Mutes(ctx context.Context) ([]EntropyMute, error) {
-	list, err := fetch[EntropyMuteList](ctx, c, call{Method: "GET", Path: "/v1/entropy/mutes"})
+// Mutes implements [analysis.MuteService].
+func (c *Client) Mutes(ctx context.Context) ([]analysis.EntropyMute, error) {
+	list, err := fetch[analysis.EntropyMuteList](ctx, c, call{Method: "GET", Path: "/v1/entropy/mutes"})
 	return list.Mutes, err
 }
 
 // EntropySeries implements [EntropyService].
-func (c *Client) EntropySeries(ctx context.Context, entity, step string) (EntropySeries, error) {
-	return fetch[EntropySeries](ctx, c, call{Method: "GET", Path: "/v1/entropy/series/" + url.PathEscape(entity) + "/" + url.PathEscape(step)})
+func (c *Client) EntropySeries(ctx context.Context, entity, step string) (analysis.EntropySeries, error) {
+	return fetch[analysis.EntropySeries](ctx, c, call{Method: "GET", Path: "/v1/entropy/series/" + url.PathEscape(entity) + "/" + url.PathEscape(step)})
 }
 
 // Adopt implements [EntropyService].
@@ -310,8 +312,8 @@ func (c *Client) Adopt(ctx context.Context, entity, step, reason string) error {
 }
 
 // EntropyEffect implements [EntropyService].
-func (c *Client) EntropyEffect(ctx context.Context, e EffectQuery) (EntropyEffect, error) {
-	var x EntropyEffect
+func (c *Client) EntropyEffect(ctx context.Context, e analysis.EffectQuery) (analysis.EntropyEffect, error) {
+	var x analysis.EntropyEffect
 	q := url.Values{"at": {e.At.UTC().Format(time.RFC3339Nano)}, "kind": e.Kinds}
 	for key, d := range map[string]time.Duration{"before": e.Before, "after": e.After} {
 		if d != 0 {
@@ -323,13 +325,13 @@ func (c *Client) EntropyEffect(ctx context.Context, e EffectQuery) (EntropyEffec
 }
 
 // Predict implements [EntropyService].
-func (c *Client) Predict(ctx context.Context, id string) (EntropyPrediction, error) {
-	return fetch[EntropyPrediction](ctx, c, call{Method: "GET", Path: "/v1/entropy/predictions/" + url.PathEscape(id)})
+func (c *Client) Predict(ctx context.Context, id string) (analysis.EntropyPrediction, error) {
+	return fetch[analysis.EntropyPrediction](ctx, c, call{Method: "GET", Path: "/v1/entropy/predictions/" + url.PathEscape(id)})
 }
 
 // EntropyGraph implements [EntropyService].
-func (c *Client) EntropyGraph(ctx context.Context, kind string, nodes, edges int) (EntropyGraph, error) {
-	var g EntropyGraph
+func (c *Client) EntropyGraph(ctx context.Context, kind string, nodes, edges int) (analysis.EntropyGraph, error) {
+	var g analysis.EntropyGraph
 	q := url.Values{}
 	for key, n := range map[string]int{"nodes": nodes, "edges": edges} {
 		if n != 0 {
@@ -341,8 +343,8 @@ func (c *Client) EntropyGraph(ctx context.Context, kind string, nodes, edges int
 }
 
 // EntropyCases implements [EntropyService].
-func (c *Client) EntropyCases(ctx context.Context, entity string, variants int) (EntropyCases, error) {
-	var x EntropyCases
+func (c *Client) EntropyCases(ctx context.Context, entity string, variants int) (analysis.EntropyCases, error) {
+	var x analysis.EntropyCases
 	q := url.Values{}
 	if variants != 0 {
 		q.Set("variants", strconv.Itoa(variants))
@@ -352,8 +354,8 @@ func (c *Client) EntropyCases(ctx context.Context, entity string, variants int) 
 }
 
 // EntropyDue implements [EntropyService].
-func (c *Client) EntropyDue(ctx context.Context, entity string) ([]EntropyDue, error) {
-	var list EntropyDueList
+func (c *Client) EntropyDue(ctx context.Context, entity string) ([]analysis.EntropyDue, error) {
+	var list analysis.EntropyDueList
 	q := url.Values{}
 	if entity != "" {
 		q.Set("entity", entity)
@@ -362,35 +364,35 @@ func (c *Client) EntropyDue(ctx context.Context, entity string) ([]EntropyDue, e
 	return list.Due, err
 }
 
-var _ RuleService = (*Client)(nil)
+var _ analysis.RuleService = (*Client)(nil)
 
-// Rules implements [RuleService].
-func (c *Client) Rules(ctx context.Context) (RuleReport, error) {
-	return fetch[RuleReport](ctx, c, call{Method: "GET", Path: "/v1/entropy/rules"})
+// Rules implements [analysis.RuleService].
+func (c *Client) Rules(ctx context.Context) (analysis.RuleReport, error) {
+	return fetch[analysis.RuleReport](ctx, c, call{Method: "GET", Path: "/v1/entropy/rules"})
 }
 
-// ResetRule implements [RuleService].
+// ResetRule implements [analysis.RuleService].
 func (c *Client) ResetRule(ctx context.Context, rule string) error {
 	return c.call(ctx, call{Method: "POST", Path: "/v1/entropy/rules/" + url.PathEscape(rule) + "/reset", Mutates: true, Repeatable: true})
 }
 
-// Suggestions implements [RuleService].
+// Suggestions implements [analysis.RuleService].
 func (c *Client) Suggestions(ctx context.Context, f SuggestionFilter) ([]Suggestion, error) {
 	q := url.Values{}
 	setText(q, "state", string(f.State))
 	setText(q, "rule", f.Rule)
 	setText(q, "entity", f.Entity)
 	setInt(q, "limit", int64(f.Limit))
-	list, err := fetch[SuggestionList](ctx, c, call{Method: "GET", Path: "/v1/entropy/suggestions", Query: q})
+	list, err := fetch[analysis.SuggestionList](ctx, c, call{Method: "GET", Path: "/v1/entropy/suggestions", Query: q})
 	return list.Suggestions, err
 }
 
-// AcceptSuggestion implements [RuleService].
+// AcceptSuggestion implements [analysis.RuleService].
 func (c *Client) AcceptSuggestion(ctx context.Context, id string) (Suggestion, error) {
 	return c.answerSuggestion(ctx, id, "accept")
 }
 
-// DismissSuggestion implements [RuleService].
+// DismissSuggestion implements [analysis.RuleService].
 func (c *Client) DismissSuggestion(ctx context.Context, id string) (Suggestion, error) {
 	return c.answerSuggestion(ctx, id, "dismiss")
 }

@@ -7,6 +7,9 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // open starts a download, which the caller ends by closing the body.
@@ -24,8 +27,9 @@ func (c *Client) HasBlobs(ctx context.Context, sha256 []string) ([]string, error
 	var missing []string
 	for len(sha256) > 0 {
 		n := min(len(sha256), MaxBatch)
-		var reply BlobList
-		if err := c.call(ctx, call{Method: "POST", Path: "/v1/blobs/missing", Body: BlobList{SHA256: sha256[:n]}, Out: &reply, Repeatable: true}); err != nil {
+		var reply service.BlobList
+		err := c.call(ctx, call{Method: "POST", Path: "/v1/blobs/missing", Body: service.BlobList{SHA256: sha256[:n]}, Out: &reply, Repeatable: true})
+		if err != nil {
 			return nil, err
 		}
 		missing, sha256 = append(missing, reply.SHA256...), sha256[n:]
@@ -33,11 +37,11 @@ func (c *Client) HasBlobs(ctx context.Context, sha256 []string) ([]string, error
 	return missing, nil
 }
 
-var _ BlobResumer = (*Client)(nil)
+var _ jobs.BlobResumer = (*Client)(nil)
 
-// ResumeBlob implements [BlobResumer].
+// ResumeBlob implements [jobs.BlobResumer].
 func (c *Client) ResumeBlob(ctx context.Context, sha256 string, size, offset int64, r io.Reader) (int64, error) {
-	var stored Stored
+	var stored service.Stored
 	query := url.Values{"size": {strconv.FormatInt(size, 10)}, "offset": {strconv.FormatInt(offset, 10)}}
 	err := c.transport.Upload(ctx, "/v1/uploads/"+url.PathEscape(sha256), query, size-offset, r, &stored)
 	return stored.Size, err
@@ -91,7 +95,7 @@ func (c *Client) ArchiveArtifacts(ctx context.Context, q ArtifactQuery) (io.Read
 	return resp.Body, nil
 }
 
-// ArchiveCheckpoint implements [CheckpointArchiver].
+// ArchiveCheckpoint implements [jobs.CheckpointArchiver].
 func (c *Client) ArchiveCheckpoint(ctx context.Context, id JobID, manifest string) (io.ReadCloser, error) {
 	resp, err := c.open(ctx, jobPath(id, "/checkpoints/"+url.PathEscape(manifest)), nil)
 	if err != nil {
@@ -100,14 +104,14 @@ func (c *Client) ArchiveCheckpoint(ctx context.Context, id JobID, manifest strin
 	return resp.Body, nil
 }
 
-var _ BatchService = (*Client)(nil)
+var _ jobs.BatchService = (*Client)(nil)
 
-// ProbeDirectory implements [BatchService].
-func (c *Client) ProbeDirectory(ctx context.Context, p DirectoryProbe) (DirectoryReport, error) {
-	return fetch[DirectoryReport](ctx, c, call{Method: "POST", Path: "/v1/directories/probe", Body: p, Repeatable: true})
+// ProbeDirectory implements [jobs.BatchService].
+func (c *Client) ProbeDirectory(ctx context.Context, p jobs.DirectoryProbe) (jobs.DirectoryReport, error) {
+	return fetch[jobs.DirectoryReport](ctx, c, call{Method: "POST", Path: "/v1/directories/probe", Body: p, Repeatable: true})
 }
 
-var _ DiskService = (*Client)(nil)
+var _ service.DiskService = (*Client)(nil)
 
 func tenantQuery(tenant string) url.Values {
 	if tenant == "" {
@@ -116,24 +120,24 @@ func tenantQuery(tenant string) url.Values {
 	return url.Values{"tenant": {tenant}}
 }
 
-// DiskUsage implements [DiskService].
-func (c *Client) DiskUsage(ctx context.Context, tenant string) (DiskUsage, error) {
-	return fetch[DiskUsage](ctx, c, call{Method: "GET", Path: "/v1/disk", Query: tenantQuery(tenant), Wait: MaxWait})
+// DiskUsage implements [service.DiskService].
+func (c *Client) DiskUsage(ctx context.Context, tenant string) (service.DiskUsage, error) {
+	return fetch[service.DiskUsage](ctx, c, call{Method: "GET", Path: "/v1/disk", Query: tenantQuery(tenant), Wait: service.MaxWait})
 }
 
-// DeleteFiles implements [DiskService].
-func (c *Client) DeleteFiles(ctx context.Context, id JobID) (DeletedFiles, error) {
-	return fetch[DeletedFiles](ctx, c, call{Method: "DELETE", Path: jobPath(id, "/files"), Wait: MaxWait, Mutates: true, Repeatable: true})
+// DeleteFiles implements [service.DiskService].
+func (c *Client) DeleteFiles(ctx context.Context, id JobID) (service.DeletedFiles, error) {
+	return fetch[service.DeletedFiles](ctx, c, call{Method: "DELETE", Path: jobPath(id, "/files"), Wait: service.MaxWait, Mutates: true, Repeatable: true})
 }
 
 // DiscardFiles is like DeleteFiles, but also discards files that a worker has not delivered yet. The worker has their only copy.
-func (c *Client) DiscardFiles(ctx context.Context, id JobID) (DeletedFiles, error) {
-	return fetch[DeletedFiles](ctx, c, call{Method: "DELETE", Path: jobPath(id, "/files"),
-		Query: url.Values{"discard_pending": {"true"}}, Wait: MaxWait, Mutates: true, Repeatable: true})
+func (c *Client) DiscardFiles(ctx context.Context, id JobID) (service.DeletedFiles, error) {
+	return fetch[service.DeletedFiles](ctx, c, call{Method: "DELETE", Path: jobPath(id, "/files"),
+		Query: url.Values{"discard_pending": {"true"}}, Wait: service.MaxWait, Mutates: true, Repeatable: true})
 }
 
-// DeleteUploads implements [DiskService].
-func (c *Client) DeleteUploads(ctx context.Context, tenant string) (DeletedFiles, error) {
-	return fetch[DeletedFiles](ctx, c, call{Method: "DELETE", Path: "/v1/disk/uploads",
-		Query: tenantQuery(tenant), Wait: MaxWait, Mutates: true, Repeatable: true})
+// DeleteUploads implements [service.DiskService].
+func (c *Client) DeleteUploads(ctx context.Context, tenant string) (service.DeletedFiles, error) {
+	return fetch[service.DeletedFiles](ctx, c, call{Method: "DELETE", Path: "/v1/disk/uploads",
+		Query: tenantQuery(tenant), Wait: service.MaxWait, Mutates: true, Repeatable: true})
 }

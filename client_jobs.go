@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/transport"
@@ -44,17 +45,17 @@ func (c *Client) submit(ctx context.Context, subs []Submission, query url.Values
 		bodies[i] = b
 	}
 	out := make([]SubmitResult, 0, len(subs))
-	parts := splitBodies(bodies)
-	if len(parts) > 1 && Grouped(subs) {
+	parts := transport.SplitBodies(bodies)
+	if len(parts) > 1 && jobs.Grouped(subs) {
 		return nil, Errorf(CodeTooLarge, "%d submissions must be sent together but do not fit in one request", len(subs)).
-			WithHint("a request holds at most %d submissions and about %d MiB; send large data with --input", MaxBatch, MaxRequest>>21)
+			WithHint("a request holds at most %d submissions and about %d MiB; send large data with --input", MaxBatch, service.MaxRequest>>21)
 	}
 	for _, part := range parts {
-		var reply SubmitResults
+		var reply service.SubmitResults
 		err := c.call(ctx, call{Method: "POST", Path: "/v1/jobs", Query: query, Header: c.parentHeader(ctx),
 			Body: transport.EncodedList(`{"jobs":`, part), Out: &reply, Mutates: query == nil, Repeatable: true})
 		if err == nil && len(reply.Results) != len(part) {
-			err = c.miscount(len(part), len(reply.Results))
+			err = c.transport.Miscount(len(part), len(reply.Results))
 		}
 		if err != nil {
 			return nil, err
@@ -67,14 +68,14 @@ func (c *Client) submit(ctx context.Context, subs []Submission, query url.Values
 // parentHeader returns the header that names the job attempt from which new jobs are being submitted, so that they
 // become that job's children. It returns nil if the caller does not run in a job.
 func (c *Client) parentHeader(ctx context.Context) http.Header {
-	s := SpawnerFrom(ctx)
+	s := jobs.SpawnerFrom(ctx)
 	if s.JobID == "" {
 		s = c.spawner
 	}
-	if ValidateID("job", string(s.JobID)) != nil || ValidateID("assignment", string(s.AssignmentID)) != nil {
+	if core.ValidateID("job", string(s.JobID)) != nil || core.ValidateID("assignment", string(s.AssignmentID)) != nil {
 		return nil
 	}
-	return http.Header{HeaderParent: {string(s.JobID) + "/" + string(s.AssignmentID)}}
+	return http.Header{jobs.HeaderParent: {string(s.JobID) + "/" + string(s.AssignmentID)}}
 }
 
 // Job implements [Service].
@@ -152,12 +153,12 @@ func (c *Client) Jobs(ctx context.Context, f JobFilter) (JobPage, error) {
 }
 
 // ArrayFailures groups the failed members of an array by cause. With retries, a member's retry counts in its place.
-func (c *Client) ArrayFailures(ctx context.Context, id JobID, retries bool) (ArrayFailures, error) {
+func (c *Client) ArrayFailures(ctx context.Context, id JobID, retries bool) (service.ArrayFailures, error) {
 	q := url.Values{}
 	if retries {
 		q.Set("retries", "true")
 	}
-	return fetch[ArrayFailures](ctx, c, call{Method: "GET", Path: jobPath(id, "/failures"), Query: q})
+	return fetch[service.ArrayFailures](ctx, c, call{Method: "GET", Path: jobPath(id, "/failures"), Query: q})
 }
 
 // ArrayTable returns a page of an array's members, with their parameters and the numbers that they printed last.
@@ -175,8 +176,8 @@ func (c *Client) Explain(ctx context.Context, id JobID) (Explanation, error) {
 }
 
 // Samples returns the resource use of a job's running attempt over time. It is empty if the job is not running.
-func (c *Client) Samples(ctx context.Context, id JobID) (SampleSeries, error) {
-	return fetch[SampleSeries](ctx, c, call{Method: "GET", Path: jobPath(id, "/samples")})
+func (c *Client) Samples(ctx context.Context, id JobID) (jobs.SampleSeries, error) {
+	return fetch[jobs.SampleSeries](ctx, c, call{Method: "GET", Path: jobPath(id, "/samples")})
 }
 
 // Cancel implements [Service].
@@ -199,19 +200,19 @@ func (c *Client) Release(ctx context.Context, id JobID, op Operation) (*Job, err
 	return c.act(ctx, id, "release", op)
 }
 
-// Requeue implements [Requeuer].
+// Requeue implements [jobs.Requeuer].
 func (c *Client) Requeue(ctx context.Context, id JobID, op Operation) (*Job, error) {
 	return c.act(ctx, id, "requeue", op)
 }
 
-// Edit implements [Editor].
-func (c *Client) Edit(ctx context.Context, id JobID, r EditRequest) (EditResult, error) {
-	return fetch[EditResult](ctx, c, call{Method: "POST", Path: jobPath(id, "/edit"), Body: r, Mutates: true, Repeatable: r.Operation.ID != ""})
+// Edit implements [jobs.Editor].
+func (c *Client) Edit(ctx context.Context, id JobID, r EditRequest) (jobs.EditResult, error) {
+	return fetch[jobs.EditResult](ctx, c, call{Method: "POST", Path: jobPath(id, "/edit"), Body: r, Mutates: true, Repeatable: r.Operation.ID != ""})
 }
 
 // Prioritize implements [Service].
 func (c *Client) Prioritize(ctx context.Context, id JobID, priority int, op Operation) (*Job, error) {
-	return c.change(ctx, jobPath(id, "/prioritize"), nil, PriorityRequest{Priority: priority, ID: op.ID, Reason: op.Reason}, op)
+	return c.change(ctx, jobPath(id, "/prioritize"), nil, service.PriorityRequest{Priority: priority, ID: op.ID, Reason: op.Reason}, op)
 }
 
 // Bulk implements [Service].
@@ -245,7 +246,7 @@ func (c *Client) Events(ctx context.Context, f EventFilter) (EventPage, error) {
 	setText(q, "entity", f.Entity)
 	setText(q, "type", f.Type)
 	setInt(q, "limit", int64(f.Limit))
-	f.Wait = min(f.Wait, MaxWait)
+	f.Wait = min(f.Wait, service.MaxWait)
 	setWait(q, f.Wait)
 	return fetch[EventPage](ctx, c, call{Method: "GET", Path: "/v1/events", Query: q, Wait: f.Wait})
 }
@@ -258,7 +259,7 @@ func (c *Client) Log(ctx context.Context, l LogQuery) (LogChunk, error) {
 	setInt(q, "member", int64(l.Member))
 	setInt(q, "offset", l.Offset)
 	setInt(q, "limit", int64(l.Limit))
-	l.Wait = min(l.Wait, MaxWait)
+	l.Wait = min(l.Wait, service.MaxWait)
 	setWait(q, l.Wait)
 	return fetch[LogChunk](ctx, c, call{Method: "GET", Path: jobPath(l.JobID, "/logs"), Query: q, Wait: l.Wait})
 }
@@ -315,8 +316,8 @@ func (c *Client) waitAny(ctx context.Context, ids []JobID, limit time.Duration) 
 	deadline := time.Now().Add(limit)
 	for {
 		left := max(0, time.Until(deadline))
-		req := WaitRequest{IDs: ids, Timeout: Duration(min(left, MaxWait)), Any: true}
-		var reply JobList
+		req := service.WaitRequest{IDs: ids, Timeout: Duration(min(left, service.MaxWait)), Any: true}
+		var reply service.JobList
 		err := c.call(ctx, call{Method: "POST", Path: "/v1/wait", Body: req, Out: &reply, Wait: req.Timeout.D(), Repeatable: true})
 		if err != nil || len(reply.Jobs) > 0 || left == 0 {
 			return reply.Jobs, err
@@ -333,13 +334,13 @@ func (c *Client) waitSome(ctx context.Context, ids []JobID, query url.Values, de
 	var done []*Job
 	for {
 		left := max(0, time.Until(deadline))
-		req := WaitRequest{Timeout: Duration(min(left, MaxWait))}
+		req := service.WaitRequest{Timeout: Duration(min(left, service.MaxWait))}
 		for _, id := range ids {
 			if open[id] {
 				req.IDs = append(req.IDs, id)
 			}
 		}
-		var reply JobList
+		var reply service.JobList
 		err := c.call(ctx, call{Method: "POST", Path: "/v1/wait", Query: query, Body: req, Out: &reply, Wait: req.Timeout.D(), Repeatable: true})
 		if err != nil {
 			return nil, err
@@ -382,7 +383,7 @@ func (c withRetries) Release(ctx context.Context, id JobID, op Operation) (*Job,
 
 // Prioritize implements [Service].
 func (c withRetries) Prioritize(ctx context.Context, id JobID, priority int, op Operation) (*Job, error) {
-	return c.change(ctx, jobPath(id, "/prioritize"), retriesQuery(), PriorityRequest{Priority: priority, ID: op.ID, Reason: op.Reason}, op)
+	return c.change(ctx, jobPath(id, "/prioritize"), retriesQuery(), service.PriorityRequest{Priority: priority, ID: op.ID, Reason: op.Reason}, op)
 }
 
 // Wait implements [Service].
@@ -406,7 +407,7 @@ func (c *Client) CreateSchedule(ctx context.Context, spec ScheduleSpec, op Opera
 	return fetch[ScheduleInfo](ctx, c, call{Method: "POST", Path: "/v1/schedules", Body: ScheduleRequest{spec, op}, Mutates: true, Repeatable: true})
 }
 
-// UpdateSchedule implements [ScheduleUpdater].
+// UpdateSchedule implements [schedules.ScheduleUpdater].
 func (c *Client) UpdateSchedule(ctx context.Context, change ScheduleSpec, op Operation) (ScheduleInfo, error) {
 	return fetch[ScheduleInfo](ctx, c, call{Method: "POST", Path: schedulePath(change.Name, "/update"),
 		Body: ScheduleRequest{change, op}, Mutates: true, Repeatable: op.ID != ""})

@@ -13,14 +13,17 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
+	"github.com/entropy-fabric/entropy/internal/workerclient"
 )
 
 // fakeClient returns a client of a minimal fake control plane.
 func fakeClient(t *testing.T, handle http.HandlerFunc) *entropy.Client {
 	t.Helper()
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set(entropy.HeaderAPI, entropy.APIVersion)
+		w.Header().Set(service.HeaderAPI, service.APIVersion)
 		w.Header().Set("Content-Type", "application/json")
 		handle(w, r)
 	}))
@@ -31,6 +34,17 @@ func fakeClient(t *testing.T, handle http.HandlerFunc) *entropy.Client {
 	}
 	t.Cleanup(c.CloseIdle)
 	return c
+}
+
+// workerOf returns a worker's client of the same server.
+func workerOf(t *testing.T, c *entropy.Client) *workerclient.Client {
+	t.Helper()
+	w, err := workerclient.New(workerclient.Config{ClientConfig: entropy.ClientConfig{Server: c.Server()}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(w.CloseIdle)
+	return w
 }
 
 // batchServer answers every batch endpoint with one result per item. It records the number of requests and the size of
@@ -51,7 +65,7 @@ func (s *batchServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		Jobs   []entropy.Submission
 		IDs    []entropy.JobID
 		SHA256 []string
-		Items  []entropy.Completion
+		Items  []jobs.Completion
 	}
 	if err := json.Unmarshal(b, &body); err != nil {
 		s.t.Error(err)
@@ -59,24 +73,24 @@ func (s *batchServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if n := len(body.Jobs) + len(body.IDs) + len(body.SHA256) + len(body.Items); n == 0 || n > entropy.MaxBatch {
 		s.t.Errorf("%s with %d items", r.URL.Path, n)
 	}
-	var submitted entropy.SubmitResults
+	var submitted service.SubmitResults
 	for _, sub := range body.Jobs {
 		submitted.Results = append(submitted.Results, entropy.SubmitResult{ID: sub.ID, Created: true})
 	}
-	var ended entropy.JobList
+	var ended service.JobList
 	for _, id := range body.IDs {
 		ended.Jobs = append(ended.Jobs, &entropy.Job{ID: id, State: entropy.Succeeded})
 	}
-	var completed entropy.CompletionReplies
+	var completed service.CompletionReplies
 	for _, c := range body.Items {
-		completed.Results = append(completed.Results, entropy.CompletionReply{AssignmentID: c.AssignmentID})
+		completed.Results = append(completed.Results, jobs.CompletionReply{AssignmentID: c.AssignmentID})
 	}
 	var out any = submitted
 	switch r.URL.Path {
 	case "/v1/wait":
 		out = ended
 	case "/v1/blobs/missing":
-		out = entropy.BlobList{SHA256: body.SHA256[:1]}
+		out = service.BlobList{SHA256: body.SHA256[:1]}
 	case "/v1/worker/complete":
 		out = completed
 	}
@@ -93,7 +107,7 @@ func TestClientSplitsBatches(t *testing.T) {
 	requests, largest := &batches.requests, &batches.largest
 	const n = 2*entropy.MaxBatch + 1
 	subs, ids, sums := make([]entropy.Submission, n), make([]entropy.JobID, n), make([]string, n)
-	items := make([]entropy.Completion, 300)
+	items := make([]jobs.Completion, 300)
 	for i := range n {
 		ids[i] = entropy.JobID(fmt.Sprint("j", i))
 		sums[i] = fmt.Sprint("s", i)
@@ -112,10 +126,10 @@ func TestClientSplitsBatches(t *testing.T) {
 		t.Errorf("missing: %v %v", missing, err)
 	}
 	for i := range items {
-		items[i] = entropy.Completion{AssignmentID: entropy.AssignmentID(fmt.Sprint("a", i)), Result: json.RawMessage(`"` + strings.Repeat("x", 60<<10) + `"`)}
+		items[i] = jobs.Completion{AssignmentID: entropy.AssignmentID(fmt.Sprint("a", i)), Result: json.RawMessage(`"` + strings.Repeat("x", 60<<10) + `"`)}
 	}
-	replies, err := c.Complete(t.Context(), entropy.CompleteRequest{Items: items})
-	if err != nil || len(replies) != len(items) || replies[299].AssignmentID != "a299" || largest.Load() > entropy.MaxRequest {
+	replies, err := workerOf(t, c).Complete(t.Context(), jobs.CompleteRequest{Items: items})
+	if err != nil || len(replies) != len(items) || replies[299].AssignmentID != "a299" || largest.Load() > service.MaxRequest {
 		t.Errorf("complete: %d replies, %v, largest %d", len(replies), err, largest.Load())
 	}
 	requests.Store(0)
@@ -127,7 +141,7 @@ func TestClientSplitsBatches(t *testing.T) {
 // proves J-5: the client gives every submission an ID before sending it.
 func TestClientMakesIDs(t *testing.T) {
 	c := fakeClient(t, func(w http.ResponseWriter, r *http.Request) {
-		var body entropy.SubmitBatch
+		var body service.SubmitBatch
 		if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
 			t.Error(err)
 		}
@@ -159,13 +173,13 @@ func TestClientAppendLogPieces(t *testing.T) {
 		}
 		fmt.Fprintf(w, `{"size":%d}`, len(stored))
 	})
-	text := bytes.Repeat([]byte("0123456789"), 250_000)
-	n, err := c.AppendLog(t.Context(), entropy.LogUpload{AssignmentID: "a", Stream: "stdout"}, text)
+	text, w := bytes.Repeat([]byte("0123456789"), 250_000), workerOf(t, c)
+	n, err := w.AppendLog(t.Context(), jobs.LogUpload{AssignmentID: "a", Stream: "stdout"}, text)
 	if err != nil || n != int64(len(text)) || !bytes.Equal(stored, text) {
 		t.Fatalf("%d %v", n, err)
 	}
 	lose, stored = true, nil
-	if n, err := c.AppendLog(t.Context(), entropy.LogUpload{AssignmentID: "a", Stream: "stdout"}, text); err != nil || n != 0 {
+	if n, err := w.AppendLog(t.Context(), jobs.LogUpload{AssignmentID: "a", Stream: "stdout"}, text); err != nil || n != 0 {
 		t.Fatalf("%d %v", n, err)
 	}
 }
@@ -175,7 +189,7 @@ func TestBriefListingFromOlderControlPlane(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		w.Header().Set(entropy.HeaderAPI, "1")
+		w.Header().Set(service.HeaderAPI, "1")
 		body := `{"jobs":[{"id":"a"}]}`
 		if r.URL.RawQuery != "queue=q" {
 			w.Header().Set("Content-Type", "application/problem+json")

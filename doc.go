@@ -14,8 +14,8 @@
 //
 // # Main types
 //
-// The index below is long, but most programs need only these types. Each shows its fields or
-// methods, as in "go doc entropy.JobSpec":
+// Most programs need only these types. Each shows its fields or methods, as in
+// "go doc entropy.JobSpec":
 //
 //   - [Client], [ClientConfig]: the connection to a control plane
 //   - [Service]: the client's main methods, with their errors

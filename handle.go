@@ -13,6 +13,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/internal/transport"
 )
@@ -105,7 +108,7 @@ func (h *Handle) Wait(ctx context.Context) (*Job, error) {
 	for warned := false; ; {
 		var done []*Job
 		err := repeat(ctx, 0, true, func() (err error) {
-			done, err = h.service.Wait(ctx, []JobID{h.id}, MaxWait/2)
+			done, err = h.service.Wait(ctx, []JobID{h.id}, service.MaxWait/2)
 			return err
 		})
 		switch {
@@ -136,7 +139,7 @@ func (h *Handle) Cancel(ctx context.Context) (*Job, error) {
 // sequence.
 func (h *Handle) Events(ctx context.Context) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
-		f := EventFilter{Entity: Entity(KindJob, string(h.id)), Wait: MaxWait / 2}
+		f := EventFilter{Entity: core.Entity(KindJob, string(h.id)), Wait: service.MaxWait / 2}
 		for {
 			var page EventPage
 			err := repeat(ctx, 0, true, func() (err error) {
@@ -172,7 +175,7 @@ func (h *Handle) Logs(ctx context.Context) io.ReadCloser { return h.Log(ctx, Log
 func (h *Handle) Log(ctx context.Context, q LogQuery) io.ReadCloser {
 	q.JobID = h.id
 	q.Stream = cmp.Or(q.Stream, "stdout")
-	q.Wait = cmp.Or(q.Wait, MaxWait/2)
+	q.Wait = cmp.Or(q.Wait, service.MaxWait/2)
 	ctx, cancel := context.WithCancel(ctx)
 	return &logReader{handle: h, ctx: ctx, cancel: cancel, query: q}
 }
@@ -269,7 +272,7 @@ const maxStopChecks = 16
 // warnIfStopped logs a warning if MaxFailures holds one of the jobs or a job that they wait for, and reports whether it did.
 // A failed lookup is ignored, because the next round repeats it.
 func warnIfStopped(ctx context.Context, s Service, ids ...JobID) bool {
-	if _, ok := s.(Editor); !ok { // such a service does not support MaxFailures
+	if _, ok := s.(jobs.Editor); !ok { // such a service does not support MaxFailures
 		return false
 	}
 	ids = slices.Clone(ids[:min(len(ids), maxStopChecks/4)])
@@ -294,7 +297,7 @@ func warnIfStopped(ctx context.Context, s Service, ids ...JobID) bool {
 // its descendants are yielded in the same order in every attempt.
 func Ended(ctx context.Context, s Service, ids ...JobID) iter.Seq2[*Job, error] {
 	return func(yield func(*Job, error) bool) {
-		w := &endWatch{service: s, open: make(map[JobID]bool, len(ids)), query: EndQuery{IDs: slices.Compact(slices.Sorted(slices.Values(ids)))}}
+		w := &endWatch{service: s, open: make(map[JobID]bool, len(ids)), query: jobs.EndQuery{IDs: slices.Compact(slices.Sorted(slices.Values(ids)))}}
 		for _, id := range ids {
 			w.open[id] = true
 		}
@@ -326,7 +329,7 @@ func Ended(ctx context.Context, s Service, ids ...JobID) iter.Seq2[*Job, error] 
 
 // actorClient is a service that may present an actor's token.
 type actorClient interface {
-	StateService
+	jobs.StateService
 	Actor() JobID
 }
 
@@ -335,13 +338,13 @@ type endWatch struct {
 	service Service
 	open    map[JobID]bool
 	actor   actorClient // if nil, next calls WaitAny with the IDs of all unfinished jobs
-	query   EndQuery
+	query   jobs.EndQuery
 }
 
 // next returns the jobs in w.open that have ended, if any. It is safe to retry after an error.
 func (w *endWatch) next(ctx context.Context) ([]*Job, error) {
 	if w.actor == nil {
-		return w.service.WaitAny(ctx, slices.Sorted(maps.Keys(w.open)), MaxWait/2)
+		return w.service.WaitAny(ctx, slices.Sorted(maps.Keys(w.open)), service.MaxWait/2)
 	}
 	page, err := w.actor.Ends(ctx, w.actor.Actor(), w.query)
 	if ErrorCode(err) == CodeNotFound { // one of the jobs is not the actor's descendant, or the control plane does not support Ends
@@ -353,24 +356,24 @@ func (w *endWatch) next(ctx context.Context) ([]*Job, error) {
 	}
 	done, err := w.service.Wait(ctx, slices.DeleteFunc(page.IDs, func(id JobID) bool { return !w.open[id] }), 0)
 	if err == nil {
-		w.query = EndQuery{After: page.Next, Wait: Duration(MaxWait / 2)}
+		w.query = jobs.EndQuery{After: page.Next, Wait: Duration(service.MaxWait / 2)}
 	}
 	return done, err
 }
 
 // SendOption configures a message.
-type SendOption func(*Outgoing)
+type SendOption func(*jobs.Outgoing)
 
-// WithKey sets a message's idempotency key, which also deduplicates across the sender's attempts; see [Outgoing].
-func WithKey(key string) SendOption { return func(m *Outgoing) { m.Key = key } }
+// WithKey sets a message's idempotency key, which also deduplicates across the sender's attempts; see [jobs.Outgoing].
+func WithKey(key string) SendOption { return func(m *jobs.Outgoing) { m.Key = key } }
 
-// actors returns the handle's service as an [ActorService]. It returns an error for a nil handle, which stands for the
+// actors returns the handle's service as an [jobs.ActorService]. It returns an error for a nil handle, which stands for the
 // missing parent of a job or the missing sender of a message.
-func (h *Handle) actors() (ActorService, error) {
+func (h *Handle) actors() (jobs.ActorService, error) {
 	if h == nil {
 		return nil, Errorf(CodeInvalid, "there is no such job: the parent or the sender is not an actor")
 	}
-	s, ok := h.service.(ActorService)
+	s, ok := h.service.(jobs.ActorService)
 	if !ok {
 		return nil, Errorf(CodeInvalid, "%T does not support messages or signals", h.service)
 	}
@@ -384,15 +387,15 @@ func (h *Handle) Send(ctx context.Context, body any, options ...SendOption) erro
 	return err
 }
 
-func outgoing(options []SendOption) Outgoing {
-	m := Outgoing{Key: NewID()}
+func outgoing(options []SendOption) jobs.Outgoing {
+	m := jobs.Outgoing{Key: NewID()}
 	for _, option := range options {
 		option(&m)
 	}
 	return m
 }
 
-func (h *Handle) send(ctx context.Context, body any, m Outgoing) (sent Sent, err error) {
+func (h *Handle) send(ctx context.Context, body any, m jobs.Outgoing) (sent jobs.Sent, err error) {
 	s, err := h.actors()
 	if err != nil {
 		return sent, err
@@ -423,10 +426,10 @@ func (h *Handle) Ask(ctx context.Context, body, reply any, options ...SendOption
 		return err
 	}
 	s, _ := h.actors() // send has checked it
-	var got MailReply
+	var got jobs.MailReply
 	for got.Body == nil {
 		err := repeat(ctx, 0, true, func() (err error) {
-			got, err = s.AwaitReply(ctx, h.id, sent.Number, MaxWait/2)
+			got, err = s.AwaitReply(ctx, h.id, sent.Number, service.MaxWait/2)
 			return cmp.Or(err, got.CheckKey(m.Key))
 		})
 		if got.Body == nil && ctx.Err() != nil {
@@ -449,5 +452,5 @@ func (h *Handle) Signal(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	return s.Signal(ctx, h.id, SignalRequest{Signal: name})
+	return s.Signal(ctx, h.id, jobs.SignalRequest{Signal: name})
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
@@ -242,13 +243,13 @@ func TestHandleEvents(t *testing.T) {
 // stoppedSweep has a job that waits for a stopped array, and ends in every third wait.
 type stoppedSweep struct {
 	entropy.Service
-	entropy.Editor
+	jobs.Editor
 	waits int
 }
 
 func (s *stoppedSweep) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error) {
 	if id == "sweep" {
-		return &entropy.Job{ID: id, Stopped: true, Array: new(entropy.ArraySummary)}, nil
+		return &entropy.Job{ID: id, Stopped: true, Array: new(jobs.ArraySummary)}, nil
 	}
 	return &entropy.Job{ID: id, State: entropy.Scheduled, Spec: entropy.JobSpec{After: []entropy.Dependency{{Job: "sweep"}}}}, nil
 }

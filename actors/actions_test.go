@@ -12,22 +12,24 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // desk is a fake transport that records the issued orders in sequence.
 type desk struct {
 	mu     sync.Mutex
-	orders []entropy.ActionOrder
+	orders []actions.ActionOrder
 	broken error
 }
 
-func (d *desk) Issue(_ context.Context, o entropy.ActionOrder, e entropy.Event) error {
+func (d *desk) Issue(_ context.Context, o actions.ActionOrder, e entropy.Event) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.broken != nil {
 		return d.broken
 	}
-	if e.ID != string(o.AttemptID) || e.CausationID != string(o.ActionID) || e.Type != entropy.ActionRequestedType {
+	if e.ID != string(o.AttemptID) || e.CausationID != string(o.ActionID) || e.Type != actions.ActionRequestedType {
 		return fmt.Errorf("the envelope %+v does not carry the order %+v", e, o)
 	}
 	d.orders = append(d.orders, o)
@@ -61,10 +63,10 @@ func envelopeOf(id, attrs, rest string) entropy.ActionRequest {
 }
 
 // taken returns the orders issued since the last call. It fails the test unless their action IDs match want.
-func (l *lab) taken(want string) []entropy.ActionOrder {
+func (l *lab) taken(want string) []actions.ActionOrder {
 	l.t.Helper()
 	orders := l.takenAny()
-	slices.SortFunc(orders, func(a, b entropy.ActionOrder) int { return strings.Compare(string(a.ActionID), string(b.ActionID)) })
+	slices.SortFunc(orders, func(a, b actions.ActionOrder) int { return strings.Compare(string(a.ActionID), string(b.ActionID)) })
 	var got []string
 	for _, o := range orders {
 		got = append(got, string(o.ActionID))
@@ -76,7 +78,7 @@ func (l *lab) taken(want string) []entropy.ActionOrder {
 }
 
 // takenAny returns the orders that came in since the last call.
-func (l *lab) takenAny() []entropy.ActionOrder {
+func (l *lab) takenAny() []actions.ActionOrder {
 	synctest.Wait()
 	l.desk.mu.Lock()
 	defer l.desk.mu.Unlock()
@@ -86,10 +88,10 @@ func (l *lab) takenAny() []entropy.ActionOrder {
 }
 
 // says sends a report from an executor, and fails the test unless the verdict equals want.
-func (l *lab) says(o entropy.ActionOrder, typ, executor, want string) entropy.ActionVerdict {
+func (l *lab) says(o actions.ActionOrder, typ, executor, want string) actions.ActionVerdict {
 	l.t.Helper()
 	percent := 40.0
-	attrs, err := json.Marshal(entropy.ActionReport{ActionID: o.ActionID, AttemptID: o.AttemptID, Executor: executor, Percent: &percent, Error: "broken"})
+	attrs, err := json.Marshal(actions.ActionReport{ActionID: o.ActionID, AttemptID: o.AttemptID, Executor: executor, Percent: &percent, Error: "broken"})
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -100,7 +102,7 @@ func (l *lab) says(o entropy.ActionOrder, typ, executor, want string) entropy.Ac
 	return v
 }
 
-func (l *lab) action(id entropy.ActionID, want entropy.ActionState) entropy.ActionInfo {
+func (l *lab) action(id entropy.ActionID, want actions.ActionState) entropy.ActionInfo {
 	l.t.Helper()
 	synctest.Wait()
 	info, err := l.sys.Action(context.Background(), id)
@@ -141,19 +143,19 @@ func TestActionLife(t *testing.T) {
 		if o.Attempt != 1 || string(o.Args) != `{"x":1}` || o.RemainingMS != 60_000 || o.TimeoutMS != 60_000 {
 			t.Errorf("the order is %+v", o)
 		}
-		waited := make(chan entropy.ActionState, 1)
+		waited := make(chan actions.ActionState, 1)
 		go func() {
 			info, _ := l.sys.WaitAction(context.Background(), "a", time.Hour)
 			waited <- info.State
 		}()
-		l.says(o, "accepted", "e1", entropy.ReportAccepted)
-		l.says(o, "accepted", "e2", entropy.ReportSuperseded)
-		l.says(o, "started", "e1", entropy.ReportAccepted)
-		l.says(o, "progress", "e1", entropy.ReportAccepted)
-		if p := l.action("a", entropy.ActionStarted).Progress; p == nil || *p.Percent != 40 || p.AttemptID != o.AttemptID {
+		l.says(o, "accepted", "e1", actions.ReportAccepted)
+		l.says(o, "accepted", "e2", actions.ReportSuperseded)
+		l.says(o, "started", "e1", actions.ReportAccepted)
+		l.says(o, "progress", "e1", actions.ReportAccepted)
+		if p := l.action("a", actions.ActionStarted).Progress; p == nil || *p.Percent != 40 || p.AttemptID != o.AttemptID {
 			t.Errorf("its progress is %+v", p)
 		}
-		l.says(o, "succeeded", "e1", entropy.ReportAccepted)
+		l.says(o, "succeeded", "e1", actions.ReportAccepted)
 		if state := <-waited; state != entropy.ActionSucceeded {
 			t.Errorf("waited for %s", state)
 		}
@@ -174,29 +176,29 @@ func TestActionRestart(t *testing.T) {
 			l.asks(id, `,"ttl_sec":60,"timeout_sec":30,"heartbeat_sec":20,"retry":{"max":2,"initial":"10s","cap":"10s"}`, "")
 		}
 		orders := l.taken("a b c")
-		l.says(orders[0], "accepted", "e1", entropy.ReportAccepted)
-		l.says(orders[0], "started", "e1", entropy.ReportAccepted)
-		l.says(orders[1], "failed", "e1", entropy.ReportAccepted)
+		l.says(orders[0], "accepted", "e1", actions.ReportAccepted)
+		l.says(orders[0], "started", "e1", actions.ReportAccepted)
+		l.says(orders[1], "failed", "e1", actions.ReportAccepted)
 		l.crash()
 		again := l.taken("c")
 		if again[0].AttemptID != orders[2].AttemptID {
 			t.Error("the order has another attempt id")
 		}
-		l.action("b", entropy.ActionRetrying)
+		l.action("b", actions.ActionRetrying)
 		l.pass(10 * time.Second)
 		if o := l.taken("b"); o[0].Attempt != 2 {
 			t.Errorf("%+v", o)
 		}
 		l.pass(9 * time.Second) // the 20 s timeout for a silent executor counts from the restart
-		l.action("a", entropy.ActionStarted)
+		l.action("a", actions.ActionStarted)
 		l.pass(2 * time.Second)
-		if a := l.action("a", entropy.ActionRetrying); a.Attempts[0].Kind != entropy.KindNoHeartbeat {
+		if a := l.action("a", actions.ActionRetrying); a.Attempts[0].Kind != actions.KindNoHeartbeat {
 			t.Errorf("%+v", a.Attempts)
 		}
 		l.crash()
 		l.pass(time.Minute)
-		l.action("b", entropy.ActionFailed)
-		if c := l.action("c", entropy.ActionFailed); c.Reason != entropy.FailedExpired {
+		l.action("b", actions.ActionFailed)
+		if c := l.action("c", actions.ActionFailed); c.Reason != actions.FailedExpired {
 			t.Errorf("%s", c.Reason)
 		}
 	})
@@ -212,22 +214,22 @@ func TestActionOrderPerEntity(t *testing.T) {
 		l.asks("a3", "", on)
 		l.asks("b1", "", `,"entity_id":"job:2"`)
 		orders := l.taken("a1 b1")
-		l.says(orders[0], "accepted", "e1", entropy.ReportAccepted)
+		l.says(orders[0], "accepted", "e1", actions.ReportAccepted)
 		l.taken("")
-		l.says(orders[0], "failed", "e1", entropy.ReportAccepted)
+		l.says(orders[0], "failed", "e1", actions.ReportAccepted)
 		page, err := l.sys.Actions(context.Background(), entropy.ActionFilter{Command: "undo"})
 		if err != nil || len(page.Actions) != 1 || page.Actions[0].Compensates != "a1" || page.Actions[0].CausationID != "a1" {
 			t.Fatalf("%+v %v", page, err)
 		}
 		undo := string(page.Actions[0].ID)
-		l.says(l.taken(undo)[0], "succeeded", "e1", entropy.ReportAccepted)
+		l.says(l.taken(undo)[0], "succeeded", "e1", actions.ReportAccepted)
 		l.taken("a2")
 		l.crash()
-		l.says(l.taken("a2 b1")[0], "succeeded", "e1", entropy.ReportAccepted)
-		if _, err := l.sys.SetAction(context.Background(), "a3", entropy.ActionCancel, entropy.Operation{}); err != nil {
+		l.says(l.taken("a2 b1")[0], "succeeded", "e1", actions.ReportAccepted)
+		if _, err := l.sys.SetAction(context.Background(), "a3", actions.ActionCancel, entropy.Operation{}); err != nil {
 			t.Fatal(err)
 		}
-		l.action("a3", entropy.ActionCanceled)
+		l.action("a3", actions.ActionCanceled)
 		letters, err := l.sys.DeadLetters(context.Background(), entropy.DeadLetterFilter{})
 		if err != nil || len(letters.Letters) != 1 || letters.Letters[0].Action != "a1" || letters.Letters[0].Message != "broken" {
 			t.Errorf("%+v %v", letters, err)
@@ -240,7 +242,7 @@ func TestActionOrderPerEntity(t *testing.T) {
 func TestActionRateAndCircuit(t *testing.T) {
 	inOffice(t, func(l *lab) {
 		l.setPolicy(func(p *entropy.Policy) {
-			p.Commands = map[string]entropy.CommandPolicy{"c": {Rate: 0.5, Burst: 1, BreakAfter: 2, BreakFor: entropy.Duration(20 * time.Second)}}
+			p.Commands = map[string]actions.CommandPolicy{"c": {Rate: 0.5, Burst: 1, BreakAfter: 2, BreakFor: entropy.Duration(20 * time.Second)}}
 		})
 		l.asks("a1", "", "")
 		first := l.taken("a1")
@@ -251,19 +253,19 @@ func TestActionRateAndCircuit(t *testing.T) {
 		l.taken("")
 		l.pass(1100 * time.Millisecond)
 		second := l.taken("a4")
-		l.says(first[0], "failed", "e1", entropy.ReportAccepted)
-		l.says(second[0], "failed", "e1", entropy.ReportAccepted)
+		l.says(first[0], "failed", "e1", actions.ReportAccepted)
+		l.says(second[0], "failed", "e1", actions.ReportAccepted)
 		l.pass(19 * time.Second)
 		l.taken("") // the circuit is open
 		l.pass(2 * time.Second)
 		probe := l.taken("a3")
 		l.pass(10 * time.Second)
 		l.taken("") // the circuit breaker waits for the probe's outcome
-		l.says(probe[0], "failed", "e1", entropy.ReportAccepted)
+		l.says(probe[0], "failed", "e1", actions.ReportAccepted)
 		l.pass(19 * time.Second)
 		l.taken("")
 		l.pass(2 * time.Second)
-		l.says(l.taken("a2")[0], "succeeded", "e1", entropy.ReportAccepted)
+		l.says(l.taken("a2")[0], "succeeded", "e1", actions.ReportAccepted)
 		l.asks("a5", "", "")
 		l.pass(2100 * time.Millisecond)
 		l.taken("a5")
@@ -275,23 +277,23 @@ func TestActionRateAndCircuit(t *testing.T) {
 func TestActionCircuitOverRestart(t *testing.T) {
 	inOffice(t, func(l *lab) {
 		l.setPolicy(func(p *entropy.Policy) {
-			p.Commands = map[string]entropy.CommandPolicy{"c": {Rate: 0.1, Burst: 2, BreakAfter: 2, BreakFor: entropy.Duration(20 * time.Minute)}}
+			p.Commands = map[string]actions.CommandPolicy{"c": {Rate: 0.1, Burst: 2, BreakAfter: 2, BreakFor: entropy.Duration(20 * time.Minute)}}
 		})
 		for _, id := range []string{"a1", "a2", "a3"} {
 			l.asks(id, `,"ttl_sec":7200`, "")
 		}
 		first := l.taken("a1 a2")
 		for _, o := range first {
-			l.says(o, "accepted", "e1", entropy.ReportAccepted)
-			l.says(o, "started", "e1", entropy.ReportAccepted)
+			l.says(o, "accepted", "e1", actions.ReportAccepted)
+			l.says(o, "started", "e1", actions.ReportAccepted)
 		}
 		l.crash()
 		l.pass(time.Second)
 		l.taken("") // the burst of two orders is still used up
 		l.pass(9500 * time.Millisecond)
 		third := l.taken("a3")
-		l.says(first[0], "failed", "e1", entropy.ReportAccepted)
-		l.says(third[0], "failed", "e1", entropy.ReportAccepted) // opens the circuit for 20 minutes
+		l.says(first[0], "failed", "e1", actions.ReportAccepted)
+		l.says(third[0], "failed", "e1", actions.ReportAccepted) // opens the circuit for 20 minutes
 		l.asks("b1", `,"ttl_sec":7200`, "")
 		l.asks("b2", `,"ttl_sec":7200`, "")
 		for range 3 {
@@ -302,17 +304,17 @@ func TestActionCircuitOverRestart(t *testing.T) {
 		}
 		l.pass(3 * time.Minute)
 		probe := l.taken("b1")
-		l.says(probe[0], "accepted", "e1", entropy.ReportAccepted)
-		l.says(probe[0], "started", "e1", entropy.ReportAccepted)
+		l.says(probe[0], "accepted", "e1", actions.ReportAccepted)
+		l.says(probe[0], "started", "e1", actions.ReportAccepted)
 		l.crash()
 		l.pass(10 * time.Minute)
 		l.taken("") // the circuit breaker waits for the probe's outcome
-		l.says(probe[0], "failed", "e1", entropy.ReportAccepted)
+		l.says(probe[0], "failed", "e1", actions.ReportAccepted)
 		l.crash()
 		l.pass(19 * time.Minute)
 		l.taken("") // the failed probe reopened the circuit
 		l.pass(2 * time.Minute)
-		l.says(l.taken("b2")[0], "succeeded", "e1", entropy.ReportAccepted)
+		l.says(l.taken("b2")[0], "succeeded", "e1", actions.ReportAccepted)
 		l.crash()
 		l.asks("d1", "", "")
 		l.pass(11 * time.Second)
@@ -341,7 +343,7 @@ func TestActionHandOverFails(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.taken("a")
-		full := func(ch entropy.Change) error {
+		full := func(ch core.Change) error {
 			if strings.HasSuffix(ch.Events[0].Type, ".issued") {
 				return entropy.Errorf(entropy.CodeDiskFull, "full")
 			}
@@ -409,11 +411,11 @@ func TestActionUnprocessable(t *testing.T) {
 				t.Errorf("%+v %v", v, err)
 			}
 			forged := `{"id":"r1","event_type":"action.succeeded","attrs":{"action_id":"a","attempt_id":"t","executor":"e2"}}`
-			if v, err := l.sys.TakeActionReport(ctx, "actions.result.e1", "e1", []byte(forged), nil); err != nil || v.Verdict != entropy.ReportRefused || v.Report != "r1" || v.AttemptID != "t" {
+			if v, err := l.sys.TakeActionReport(ctx, "actions.result.e1", "e1", []byte(forged), nil); err != nil || v.Verdict != actions.ReportRefused || v.Report != "r1" || v.AttemptID != "t" {
 				t.Errorf("%+v %v", v, err)
 			}
 			unknown := `{"id":"r2","event_type":"action.started","attrs":{"action_id":"a","attempt_id":"t","executor":"e1"}}`
-			if v, err := l.sys.TakeActionReport(ctx, "actions.progress.e1", "e1", []byte(unknown), nil); err != nil || v.Verdict != entropy.ReportRefused {
+			if v, err := l.sys.TakeActionReport(ctx, "actions.progress.e1", "e1", []byte(unknown), nil); err != nil || v.Verdict != actions.ReportRefused {
 				t.Errorf("%+v %v", v, err)
 			}
 		}
@@ -422,14 +424,14 @@ func TestActionUnprocessable(t *testing.T) {
 			t.Fatalf("%d letters, %v", len(page.Letters), err)
 		}
 		for _, d := range page.Letters {
-			if d.Reason != entropy.Unprocessable || d.Subject == "" || d.Message == "" || d.Raw != nil {
+			if d.Reason != actions.Unprocessable || d.Subject == "" || d.Message == "" || d.Raw != nil {
 				t.Errorf("%+v", d)
 			}
 			if _, err := l.sys.ReplayDeadLetter(ctx, d.ID, entropy.Operation{}); entropy.ErrorCode(err) != entropy.CodeInvalid {
 				t.Errorf("replayed: %v", err)
 			}
 		}
-		l.journal.set(func(entropy.Change) error { return entropy.Errorf(entropy.CodeDiskFull, "full") })
+		l.journal.set(func(core.Change) error { return entropy.Errorf(entropy.CodeDiskFull, "full") })
 		if err := l.sys.TakeActionRequest(ctx, "actions.requested", envelopeOf("y", "", "")); entropy.ErrorCode(err) != entropy.CodeDiskFull {
 			t.Errorf("lost: %v", err)
 		}
@@ -442,9 +444,9 @@ func TestActionApproved(t *testing.T) {
 		l.asks("a", `,"approval":true`, "")
 		l.pass(time.Minute)
 		l.taken("")
-		other := entropy.WithPrincipal(context.Background(), entropy.Principal{Role: entropy.RoleAdmin, Name: "other"})
+		other := core.WithPrincipal(context.Background(), core.Principal{Role: core.RoleAdmin, Name: "other"})
 		for range 2 {
-			if _, err := l.sys.SetAction(other, "a", entropy.ActionApprove, entropy.Operation{ID: "op"}); err != nil {
+			if _, err := l.sys.SetAction(other, "a", actions.ActionApprove, entropy.Operation{ID: "op"}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -470,35 +472,35 @@ func TestActionBacklog(t *testing.T) {
 		if err := l.sys.TakeActionRequest(context.Background(), "actions.requested", envelopeOf("more", "", "")); entropy.ErrorCode(err) != entropy.CodeOverloaded {
 			t.Errorf("it was not left on its queue: %v", err)
 		}
-		if _, err := l.sys.SetAction(context.Background(), "a7", entropy.ActionCancel, entropy.Operation{}); err != nil {
+		if _, err := l.sys.SetAction(context.Background(), "a7", actions.ActionCancel, entropy.Operation{}); err != nil {
 			t.Fatal(err)
 		}
 		l.asks("more", "", "")
 		l.pass(11 * time.Minute)
-		l.action("more", entropy.ActionFailed)
+		l.action("more", actions.ActionFailed)
 		l.asks("again", "", "")
 	})
 }
 
 func TestARefusedResultFailsItsAction(t *testing.T) {
-	for _, attr := range []string{`"result":` + jsonOfSize(entropy.MaxActionSize), `"duration_ms":-1`, `"duration_ms":"long"`} {
+	for _, attr := range []string{`"result":` + jsonOfSize(actions.MaxActionSize), `"duration_ms":-1`, `"duration_ms":"long"`} {
 		inOffice(t, func(l *lab) {
 			l.asks("a", "", `,"entity_id":"printer:1"`)
 			l.asks("b", "", `,"entity_id":"printer:1"`)
-			l.says(l.taken("a")[0], "started", "e1", entropy.ReportAccepted)
+			l.says(l.taken("a")[0], "started", "e1", actions.ReportAccepted)
 			refused := func(executor, typ string) {
 				raw := `{"id":"r","event_type":"action.` + typ + `","attrs":{` + attr + `,"action_id":"a"}}`
 				v, err := l.sys.TakeActionReport(l.t.Context(), "actions.result."+executor, executor, []byte(raw), nil)
-				if err != nil || v.Verdict != entropy.ReportRefused {
+				if err != nil || v.Verdict != actions.ReportRefused {
 					l.t.Fatalf("%+v, %v", v, err)
 				}
 			}
 			refused("e2", "succeeded")
 			refused("e1", "progress")
-			l.action("a", entropy.ActionStarted)
+			l.action("a", actions.ActionStarted)
 			refused("e1", "succeeded")
 			refused("e1", "succeeded")
-			if a := l.action("a", entropy.ActionFailed); !strings.Contains(a.Message, "action.succeeded was refused") {
+			if a := l.action("a", actions.ActionFailed); !strings.Contains(a.Message, "action.succeeded was refused") {
 				l.t.Errorf("the message is %q", a.Message)
 			}
 			l.taken("b")

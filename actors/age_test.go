@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // agedJournal counts the events that are read, and can pretend that more jobs exist.
@@ -66,7 +67,7 @@ func TestNewKeyReadsNoHistory(t *testing.T) {
 
 func TestFinishedChildrenLeaveRoomInATree(t *testing.T) {
 	withActor(t, func(l *lab, j *agedJournal, _ *node, h entropy.Held) {
-		j.extra = entropy.MaxTree
+		j.extra = jobs.MaxTree
 		_, err := l.spawn(tokenOf(h), entropy.JobSpec{Command: []string{"true"}})
 		l.wantCode(err, entropy.CodeTooLarge)
 		l.wantCode(l.saveState(h, 0, false), "")
@@ -76,7 +77,7 @@ func TestFinishedChildrenLeaveRoomInATree(t *testing.T) {
 
 func TestOldEndsKeepTheirOrder(t *testing.T) {
 	withActor(t, func(l *lab, j *agedJournal, _ *node, h entropy.Held) {
-		want := func(q entropy.EndQuery, read int64, ids ...entropy.JobID) uint64 {
+		want := func(q jobs.EndQuery, read int64, ids ...entropy.JobID) uint64 {
 			l.t.Helper()
 			j.events.Store(0)
 			page, err := l.sys.Ends(tokenOf(h), h.JobID, q)
@@ -85,7 +86,7 @@ func TestOldEndsKeepTheirOrder(t *testing.T) {
 			}
 			return page.Next
 		}
-		want(entropy.EndQuery{}, 0)
+		want(jobs.EndQuery{}, 0)
 		var ids []entropy.JobID
 		for i := range 300 {
 			ids = append(ids, l.ask(h, 1, i).ID)
@@ -94,10 +95,10 @@ func TestOldEndsKeepTheirOrder(t *testing.T) {
 			l.cancel(id)
 		}
 		l.wantCode(l.saveState(h, 0, false), "")
-		next := want(entropy.EndQuery{IDs: []entropy.JobID{ids[299], ids[298], ids[1], ids[0]}}, 3, ids[0], ids[1], ids[298]) // the save and two old ends
+		next := want(jobs.EndQuery{IDs: []entropy.JobID{ids[299], ids[298], ids[1], ids[0]}}, 3, ids[0], ids[1], ids[298]) // the save and two old ends
 		l.cancel(ids[299])
-		want(entropy.EndQuery{After: next}, 0, ids[299])
-		want(entropy.EndQuery{}, 300, ids...)
+		want(jobs.EndQuery{After: next}, 0, ids[299])
+		want(jobs.EndQuery{}, 300, ids...)
 	})
 }
 
@@ -109,8 +110,8 @@ func TestStorageCountsOnlyTheNewestState(t *testing.T) {
 		for range 20 {
 			n, err := l.send(id, jsonOfSize(6000-256), "")
 			l.wantCode(err, "")
-			l.wantCode(l.sys.Reply(ctx, id, n, entropy.MailReply{Body: []byte(jsonOfSize(6000))}), "")
-			l.wantCode(l.sys.SaveState(ctx, id, entropy.ActorState{Value: []byte(jsonOfSize(4000)), Through: n, Sleep: true}), "")
+			l.wantCode(l.sys.Reply(ctx, id, n, jobs.MailReply{Body: []byte(jsonOfSize(6000))}), "")
+			l.wantCode(l.sys.SaveState(ctx, id, jobs.ActorState{Value: []byte(jsonOfSize(4000)), Through: n, Sleep: true}), "")
 		}
 		_, err := l.send(id, jsonOfSize(6001-256), "")
 		l.wantCode(err, entropy.CodeTooLarge)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/lockname"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
@@ -15,7 +16,7 @@ import (
 // keep a new attempt from running in a shared directory while a lost one is still running there.
 func (s *System) outdatedForBatch(id entropy.WorkerID) bool {
 	w, _ := s.registry.Info(id)
-	return w.Labels[entropy.LabelBatch] != "" && w.Labels[slurm.LabelLocks] == ""
+	return w.Labels[jobs.LabelBatch] != "" && w.Labels[slurm.LabelLocks] == ""
 }
 
 // explainBatch adds to x any problem that a worker reported with a batch job's directory, and a warning if the
@@ -30,8 +31,8 @@ func (s *System) explainBatch(j *entropy.Job, x *entropy.Explanation) {
 	switch _, last := j.Refusals(); {
 	case last == nil || j.State == entropy.Running || j.State.Terminal():
 	case reasons.LockWait.In(last.Message):
-		x.Causes = slices.DeleteFunc(x.Causes, func(h entropy.Hurdle) bool { return h.Code != entropy.HurdleHeld })
-		x.Causes = append(x.Causes, entropy.Hurdle{Code: entropy.HurdleLost, Text: last.Message})
+		x.Causes = slices.DeleteFunc(x.Causes, func(h jobs.Hurdle) bool { return h.Code != jobs.HurdleHeld })
+		x.Causes = append(x.Causes, jobs.Hurdle{Code: jobs.HurdleLost, Text: last.Message})
 		x.Summary = x.Causes[0].Text
 	case j.Excludes(last.WorkerID):
 		x.Notes = append(x.Notes, "worker "+string(last.WorkerID)+" refused it: "+last.Message)
@@ -40,7 +41,7 @@ func (s *System) explainBatch(j *entropy.Job, x *entropy.Explanation) {
 
 // withLostLocks fills in each assignment's LostLocks: the directory locks that lost attempts may still hold, and that
 // the batch job must wait for. It does not modify the slice that it is given.
-func (s *System) withLostLocks(ctx context.Context, list []entropy.Assignment) []entropy.Assignment {
+func (s *System) withLostLocks(ctx context.Context, list []jobs.Assignment) []jobs.Assignment {
 	for i := range list {
 		if names := lockname.Lost(&list[i], func(id entropy.JobID) (*entropy.Job, error) { return s.jobs.FindJob(ctx, id) }); names != nil {
 			list = slices.Clone(list)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves W-3, S-5 attack 25: duplicate heartbeats and those of an earlier agent process renew no lease. A heartbeat
@@ -18,7 +19,7 @@ func TestImplausibleHeartbeats(t *testing.T) {
 		w.live(20 * time.Second)
 		try := func(incarnation, seq uint64, want entropy.Code) {
 			t.Helper()
-			_, err := l.sys.Heartbeat(w.ctx, entropy.Heartbeat{Incarnation: incarnation, Seq: seq, Held: w.held})
+			_, err := l.sys.Heartbeat(w.ctx, jobs.Heartbeat{Incarnation: incarnation, Seq: seq, Held: w.held})
 			if entropy.ErrorCode(err) != want {
 				t.Errorf("heartbeat %d of incarnation %d: %v, want %q", seq, incarnation, err, want)
 			}

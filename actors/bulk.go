@@ -7,6 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/api/core"
 	apijobs "github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
@@ -16,21 +17,21 @@ type jobOperation struct {
 	id   entropy.JobID
 	op   entropy.Operation
 	verb string // recorded with the operation's ID, to detect reuse of that ID for another request
-	cmd  entropy.JobCommand
+	cmd  apijobs.JobCommand
 }
 
 // newJobOperation returns the request for a verb other than retry. Only prioritize uses priority.
 func newJobOperation(ctx context.Context, verb entropy.Verb, id entropy.JobID, op entropy.Operation, priority int) *jobOperation {
-	o, principal := &jobOperation{id: id, op: op, verb: string(verb)}, entropy.PrincipalFrom(ctx).String()
+	o, principal := &jobOperation{id: id, op: op, verb: string(verb)}, core.PrincipalFrom(ctx).String()
 	switch verb {
 	case entropy.VerbCancel:
-		o.cmd = entropy.Cancel{Message: op.Reason, Operation: op.ID, Principal: principal}
+		o.cmd = apijobs.Cancel{Message: op.Reason, Operation: op.ID, Principal: principal}
 	case entropy.VerbHold:
-		o.cmd = entropy.Hold{Message: op.Reason, Operation: op.ID, Principal: principal}
+		o.cmd = apijobs.Hold{Message: op.Reason, Operation: op.ID, Principal: principal}
 	case entropy.VerbRelease:
-		o.cmd = entropy.Unhold{Operation: op.ID, Principal: principal}
+		o.cmd = apijobs.Unhold{Operation: op.ID, Principal: principal}
 	case entropy.VerbPrioritize:
-		o.cmd = entropy.Reprioritize{Priority: priority, Operation: op.ID, Principal: principal}
+		o.cmd = apijobs.Reprioritize{Priority: priority, Operation: op.ID, Principal: principal}
 	}
 	return o
 }
@@ -58,12 +59,12 @@ func (s *System) Prioritize(ctx context.Context, id entropy.JobID, priority int,
 	return s.operate(ctx, newJobOperation(ctx, entropy.VerbPrioritize, id, op, priority))
 }
 
-// Requeue implements entropy.Requeuer.
+// Requeue implements jobs.Requeuer.
 func (s *System) Requeue(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
 	if _, err := s.jobs.FindJob(ctx, id); err != nil {
 		return nil, err
 	}
-	return s.operate(ctx, &jobOperation{id, op, "requeue", entropy.Requeue{Operation: op.ID, Principal: entropy.PrincipalFrom(ctx).String()}})
+	return s.operate(ctx, &jobOperation{id, op, "requeue", apijobs.Requeue{Operation: op.ID, Principal: core.PrincipalFrom(ctx).String()}})
 }
 
 // operate carries out an operation, and returns once a canceled or held job can no longer start.
@@ -79,7 +80,7 @@ func (s *System) operate(ctx context.Context, o *jobOperation) (*entropy.Job, er
 
 // record commits an operation, unless it is a repeat.
 func (s *System) record(ctx context.Context, o *jobOperation) (*entropy.Job, error) {
-	record, done, err := s.ops.Lookup(ctx, o.op, o.verb, entropy.Entity(entropy.KindJob, string(o.id)))
+	record, done, err := s.ops.Lookup(ctx, o.op, o.verb, core.Entity(entropy.KindJob, string(o.id)))
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +135,7 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 	}
 	ids, next := r.IDs, ""
 	unmade := 0
-	var refused []entropy.BulkItem
+	var refused []apijobs.BulkItem
 	if len(ids) == 0 {
 		for _, a := range s.selectedLazyArrays(&r) {
 			if _, err := s.feeder.Ask(ctx, newJobOperation(ctx, r.Verb, a.ID, r.Operation, r.Priority)).Await(ctx); err != nil {
@@ -186,12 +187,12 @@ func (s *System) countSelected(ctx context.Context, r *entropy.BulkRequest) (int
 }
 
 // spareNamed returns the jobs to act on, among those that a filter selected, and an error for each of the others.
-func (s *System) spareNamed(ctx context.Context, r *entropy.BulkRequest, selected []*entropy.Job) (ids []entropy.JobID, refused []entropy.BulkItem) {
+func (s *System) spareNamed(ctx context.Context, r *entropy.BulkRequest, selected []*entropy.Job) (ids []entropy.JobID, refused []apijobs.BulkItem) {
 	for _, j := range selected {
 		if ok, err := s.selectsJob(ctx, r, j); ok {
 			ids = append(ids, j.ID)
 		} else if err != nil {
-			refused = append(refused, entropy.BulkItem{ID: j.ID, Error: entropy.AsError(err)})
+			refused = append(refused, apijobs.BulkItem{ID: j.ID, Error: entropy.AsError(err)})
 		}
 	}
 	return ids, refused
@@ -218,7 +219,7 @@ func (s *System) selectsJob(ctx context.Context, r *entropy.BulkRequest, j *entr
 }
 
 // bulkItems applies a request's verb to each job separately.
-func (s *System) bulkItems(ctx context.Context, r *entropy.BulkRequest, ids []entropy.JobID) ([]entropy.BulkItem, error) {
+func (s *System) bulkItems(ctx context.Context, r *entropy.BulkRequest, ids []entropy.JobID) ([]apijobs.BulkItem, error) {
 	jobs, errs := make([]*entropy.Job, len(ids)), make([]error, len(ids))
 	apply := func(i int) { jobs[i], errs[i] = s.bulkItem(ctx, r, ids[i]) }
 	if r.Verb == entropy.VerbRetry {
@@ -231,7 +232,7 @@ func (s *System) bulkItems(ctx context.Context, r *entropy.BulkRequest, ids []en
 	if err := s.awaitRecalls(ctx, jobs); err != nil {
 		return nil, err
 	}
-	items := make([]entropy.BulkItem, len(ids))
+	items := make([]apijobs.BulkItem, len(ids))
 	for i, j := range jobs {
 		item := &items[i]
 		if item.ID, item.Error = ids[i], entropy.AsError(errs[i]); errs[i] != nil {
@@ -246,7 +247,7 @@ func (s *System) bulkItems(ctx context.Context, r *entropy.BulkRequest, ids []en
 
 // selectedLazyArrays returns the arrays whose not yet created members match a request. Only the first page of a
 // request selects any. Search terms are matched against the fields that all members share.
-func (s *System) selectedLazyArrays(r *entropy.BulkRequest) (arrays []*entropy.Array) {
+func (s *System) selectedLazyArrays(r *entropy.BulkRequest) (arrays []*apijobs.Array) {
 	f := r.Selected()
 	if f.Cursor != "" || r.Verb == entropy.VerbRetry {
 		return nil
@@ -268,7 +269,7 @@ func (s *System) selectedLazyArrays(r *entropy.BulkRequest) (arrays []*entropy.A
 
 // countMatches counts the jobs that a request selects.
 func (s *System) countMatches(ctx context.Context, r *entropy.BulkRequest) (reply entropy.BulkReply, err error) {
-	reply.Items = []entropy.BulkItem{}
+	reply.Items = []apijobs.BulkItem{}
 	if len(r.IDs) == 0 {
 		reply.Matched, err = s.countSelected(ctx, r)
 		for _, a := range s.selectedLazyArrays(r) {
@@ -278,7 +279,7 @@ func (s *System) countMatches(ctx context.Context, r *entropy.BulkRequest) (repl
 	}
 	for i := 0; i < len(r.IDs) && r.Verb == entropy.VerbRetry; i++ {
 		if err := s.checkRetry(ctx, r, r.IDs[i]); err != nil {
-			reply.Items = append(reply.Items, entropy.BulkItem{ID: r.IDs[i], Error: entropy.AsError(err)})
+			reply.Items = append(reply.Items, apijobs.BulkItem{ID: r.IDs[i], Error: entropy.AsError(err)})
 		}
 	}
 	at, err := s.jobs.Standings(ctx, r.IDs)
@@ -318,7 +319,7 @@ func (s *System) operateOnArray(ctx context.Context, o *jobOperation, whole *ent
 		}
 		defer unlock()
 	}
-	if whole.Array.Last >= entropy.MaxArray { // handle uncreated members first, so that the listing below includes any created meanwhile
+	if whole.Array.Last >= apijobs.MaxArray { // handle uncreated members first, so that the listing below includes any created meanwhile
 		if _, err := s.feeder.Ask(ctx, o).Await(ctx); err != nil {
 			return nil, err
 		}
@@ -351,7 +352,7 @@ func (s *System) operateOnArray(ctx context.Context, o *jobOperation, whole *ent
 // partOf derives the operation on one job from an operation on many.
 func partOf(ctx context.Context, op entropy.Operation, id entropy.JobID) entropy.Operation {
 	if op.ID != "" {
-		op.ID = string(operation.DerivedID("part", entropy.PrincipalFrom(ctx).String(), op.ID, string(id)))
+		op.ID = string(operation.DerivedID("part", core.PrincipalFrom(ctx).String(), op.ID, string(id)))
 	}
 	return op
 }

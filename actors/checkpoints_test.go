@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
 
@@ -20,12 +22,12 @@ type parts struct {
 	*memjournal.Files
 	room    int64
 	onPrune func()
-	put     sync.Map // every entropy.CheckpointPart that was ever stored
+	put     sync.Map // every jobs.CheckpointPart that was ever stored
 }
 
 func newParts() *parts { return &parts{Files: memjournal.NewFiles(), room: 1 << 40} }
 
-func (p *parts) PutCheckpoint(ctx context.Context, id entropy.JobID, part entropy.CheckpointPart, r io.Reader) error {
+func (p *parts) PutCheckpoint(ctx context.Context, id entropy.JobID, part jobs.CheckpointPart, r io.Reader) error {
 	p.put.Store(part, true)
 	return p.Files.PutCheckpoint(ctx, id, part, r)
 }
@@ -37,7 +39,7 @@ func (p *parts) CheckpointRoom(n int64) error {
 	return nil
 }
 
-func (p *parts) PruneCheckpoints(id entropy.JobID, keep []entropy.CheckpointPart) error {
+func (p *parts) PruneCheckpoints(id entropy.JobID, keep []jobs.CheckpointPart) error {
 	if p.onPrune != nil {
 		p.onPrune()
 	}
@@ -47,7 +49,7 @@ func (p *parts) PruneCheckpoints(id entropy.JobID, keep []entropy.CheckpointPart
 // stored returns the content of a job's parts.
 func (p *parts) stored(id entropy.JobID) (all [][]byte) {
 	for part := range p.put.Range {
-		if r, _, err := p.OpenCheckpoint(id, part.(entropy.CheckpointPart).SHA256); err == nil {
+		if r, _, err := p.OpenCheckpoint(id, part.(jobs.CheckpointPart).SHA256); err == nil {
 			b, _ := io.ReadAll(r)
 			all = append(all, b)
 		}
@@ -68,17 +70,17 @@ func (p *parts) lose(id entropy.JobID, content []byte) {
 	}
 }
 
-func partOf(b []byte) entropy.CheckpointPart {
+func partOf(b []byte) jobs.CheckpointPart {
 	sum := sha256.Sum256(b)
-	return entropy.CheckpointPart{SHA256: hex.EncodeToString(sum[:]), Size: int64(len(b))}
+	return jobs.CheckpointPart{SHA256: hex.EncodeToString(sum[:]), Size: int64(len(b))}
 }
 
 // checkpoint returns a checkpoint of one file: its manifest and its pack.
 func checkpoint(content string) (manifest, pack []byte) {
 	pack = []byte(content)
-	m := entropy.CheckpointManifest{Format: entropy.CheckpointFormat, ChunkSize: 4096, Packs: []entropy.CheckpointPart{partOf(pack)},
-		Files: []entropy.CheckpointFile{{Path: "state", Mode: 0o600, Size: int64(len(pack)),
-			Chunks: entropy.ChunkList(nil).Append(entropy.Chunk{SHA256: sha256.Sum256(pack), Size: uint32(len(pack))})}}}
+	m := jobs.CheckpointManifest{Format: jobs.CheckpointFormat, ChunkSize: 4096, Packs: []jobs.CheckpointPart{partOf(pack)},
+		Files: []jobs.CheckpointFile{{Path: "state", Mode: 0o600, Size: int64(len(pack)),
+			Chunks: jobs.ChunkList(nil).Append(jobs.Chunk{SHA256: sha256.Sum256(pack), Size: uint32(len(pack))})}}}
 	manifest, _, err := m.Encode()
 	if err != nil {
 		panic(err)
@@ -91,14 +93,14 @@ func (n *node) upload(h entropy.Held, content string) error {
 	manifest, pack := checkpoint(content)
 	var errs []error
 	for _, b := range [][]byte{manifest, pack} {
-		errs = append(errs, n.l.sys.PutCheckpointPart(n.ctx, entropy.CheckpointUpload{JobID: h.JobID, AssignmentID: h.AssignmentID, CheckpointPart: partOf(b)}, bytes.NewReader(b)))
+		errs = append(errs, n.l.sys.PutCheckpointPart(n.ctx, jobs.CheckpointUpload{JobID: h.JobID, AssignmentID: h.AssignmentID, CheckpointPart: partOf(b)}, bytes.NewReader(b)))
 	}
 	return errors.Join(errs...)
 }
 
-func (n *node) commit(h entropy.Held, seq uint64, content string) (entropy.CheckpointReply, error) {
+func (n *node) commit(h entropy.Held, seq uint64, content string) (jobs.CheckpointReply, error) {
 	manifest, _ := checkpoint(content)
-	return n.l.sys.CommitCheckpoint(n.ctx, entropy.CheckpointCommit{JobID: h.JobID, AssignmentID: h.AssignmentID, Seq: seq, Manifest: partOf(manifest)})
+	return n.l.sys.CommitCheckpoint(n.ctx, jobs.CheckpointCommit{JobID: h.JobID, AssignmentID: h.AssignmentID, Seq: seq, Manifest: partOf(manifest)})
 }
 
 // save uploads a checkpoint with the given content and commits it.
@@ -166,7 +168,7 @@ func TestCheckpointFence(t *testing.T) {
 			t.Fatalf("%v, %d parts after %d", err, l.parts.count(id), before)
 		}
 		w2.save(h2, 1, "second 1")
-		w2.complete(h2, entropy.OutcomeFailed)
+		w2.complete(h2, jobs.OutcomeFailed)
 		l.pass(5 * time.Second)
 		w1.held = nil
 		w1.beat()
@@ -201,7 +203,7 @@ func TestCheckpointCrash(t *testing.T) {
 		if r, err := w.commit(h, 2, "two"); err != nil || !r.Repeat {
 			t.Fatalf("%+v, %v", r, err)
 		}
-		l.journal.set(func(entropy.Change) error { return entropy.Errorf(entropy.CodeDiskFull, "full") })
+		l.journal.set(func(core.Change) error { return entropy.Errorf(entropy.CodeDiskFull, "full") })
 		if err := w.upload(h, "three"); err != nil {
 			t.Fatal(err)
 		}
@@ -228,14 +230,14 @@ func TestCheckpointNoRoom(t *testing.T) {
 		h := w.run()
 		w.save(h, 1, "one")
 		l.parts.room = 50
-		offer := entropy.CheckpointOffer{JobID: id, AssignmentID: h.AssignmentID, Size: 100, Upload: 51}
+		offer := jobs.CheckpointOffer{JobID: id, AssignmentID: h.AssignmentID, Size: 100, Upload: 51}
 		l.wantCode(l.sys.OfferCheckpoint(w.ctx, offer), entropy.CodeDiskFull)
 		offer.Size = 101
 		l.wantCode(l.sys.OfferCheckpoint(w.ctx, offer), entropy.CodeTooLarge)
 		if err := w.upload(h, "half of it"); err != nil {
 			t.Fatal(err)
 		}
-		if err := l.sys.OfferCheckpoint(w.ctx, entropy.CheckpointOffer{JobID: id, AssignmentID: h.AssignmentID, Refused: "the rest did not fit"}); err != nil {
+		if err := l.sys.OfferCheckpoint(w.ctx, jobs.CheckpointOffer{JobID: id, AssignmentID: h.AssignmentID, Refused: "the rest did not fit"}); err != nil {
 			t.Fatal(err)
 		}
 		j := l.want(id, entropy.Running)
@@ -244,7 +246,7 @@ func TestCheckpointNoRoom(t *testing.T) {
 		}
 		refusals := 0
 		for _, e := range l.journal.Store.Log() {
-			if e.Type == entropy.JobCheckpointRefused {
+			if e.Type == jobs.JobCheckpointRefused {
 				refusals++
 			}
 		}
@@ -270,11 +272,11 @@ func TestCheckpointHostileManifest(t *testing.T) {
 		h := w.run()
 		for _, bad := range []string{"", "{}", "null", `{"format":1,"files":[{"path":"../x","mode":420,"size":0,"chunks":""}]}`, `{"format":1,"packs":[{"sha256":"x","size":1}]}`} {
 			b := []byte(bad)
-			up := entropy.CheckpointUpload{JobID: id, AssignmentID: h.AssignmentID, CheckpointPart: partOf(b)}
+			up := jobs.CheckpointUpload{JobID: id, AssignmentID: h.AssignmentID, CheckpointPart: partOf(b)}
 			if err := l.sys.PutCheckpointPart(w.ctx, up, bytes.NewReader(b)); err != nil {
 				t.Fatal(err)
 			}
-			_, err := l.sys.CommitCheckpoint(w.ctx, entropy.CheckpointCommit{JobID: id, AssignmentID: h.AssignmentID, Seq: 1, Manifest: partOf(b)})
+			_, err := l.sys.CommitCheckpoint(w.ctx, jobs.CheckpointCommit{JobID: id, AssignmentID: h.AssignmentID, Seq: 1, Manifest: partOf(b)})
 			l.wantCode(err, entropy.CodeInvalid)
 		}
 		if j := l.want(id, entropy.Running); len(j.Checkpoints) != 0 {
@@ -298,11 +300,11 @@ func TestCheckpointRetention(t *testing.T) {
 			return h
 		}
 		good, bad, live := run(), run(), run()
-		w.complete(good, entropy.OutcomeSucceeded)
+		w.complete(good, jobs.OutcomeSucceeded)
 		if n := l.parts.count(good.JobID); n != 0 {
 			t.Errorf("%d parts of a job that succeeded", n)
 		}
-		w.complete(bad, entropy.OutcomeFailed)
+		w.complete(bad, jobs.OutcomeFailed)
 		if err := w.upload(live, "the next"); err != nil {
 			t.Fatal(err)
 		}
@@ -337,7 +339,7 @@ func TestCheckpointSweepBesideCommit(t *testing.T) {
 			defer close(done)
 			for range 50 {
 				_, _ = l.sys.SweepCheckpoints(context.Background(), time.Now())
-				_ = l.sys.OfferCheckpoint(w.ctx, entropy.CheckpointOffer{JobID: id, AssignmentID: h.AssignmentID, Refused: "no"})
+				_ = l.sys.OfferCheckpoint(w.ctx, jobs.CheckpointOffer{JobID: id, AssignmentID: h.AssignmentID, Refused: "no"})
 			}
 		}()
 		for seq := uint64(1); seq <= 50; seq++ {
@@ -354,7 +356,7 @@ func TestCheckpointSweepBesideCommit(t *testing.T) {
 			}
 			j := l.job(id)
 			for _, c := range j.Checkpoints {
-				if missing, _ := l.parts.MissingCheckpoint(id, []entropy.CheckpointPart{c.Manifest}); len(missing) > 0 {
+				if missing, _ := l.parts.MissingCheckpoint(id, []jobs.CheckpointPart{c.Manifest}); len(missing) > 0 {
 					t.Fatalf("checkpoint %d has lost its manifest", c.Seq)
 				}
 			}
@@ -373,8 +375,8 @@ func TestPartsStayUnlessTheirRefusalIsRecorded(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := l.parts.count(id)
-		l.journal.set(func(entropy.Change) error { return entropy.Errorf(entropy.CodeDiskFull, "the disk is full") })
-		err := l.sys.OfferCheckpoint(w.ctx, entropy.CheckpointOffer{JobID: id, AssignmentID: h.AssignmentID, Refused: "the rest did not fit"})
+		l.journal.set(func(core.Change) error { return entropy.Errorf(entropy.CodeDiskFull, "the disk is full") })
+		err := l.sys.OfferCheckpoint(w.ctx, jobs.CheckpointOffer{JobID: id, AssignmentID: h.AssignmentID, Refused: "the rest did not fit"})
 		if after := l.parts.count(id); err == nil || after != before {
 			t.Errorf("%d of %d parts remain: %v", after, before, err)
 		}

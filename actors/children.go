@@ -7,6 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/admission"
 	"github.com/entropy-fabric/entropy/actors/internal/claims"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // submitChildren implements Submit for a job that creates children. A call that exceeds a limit of the job tree
@@ -170,9 +171,9 @@ func (t *trees) claimSize(root entropy.JobID, n int, count func() (int64, error)
 		}
 	}
 	size := t.sizes[root]
-	if n > 0 && size.jobs+n > entropy.MaxTree {
+	if n > 0 && size.jobs+n > jobs.MaxTree {
 		return sizeClaim{}, entropy.Errorf(entropy.CodeTooLarge, "job %s has %d descendants and a limit of %d; cannot add %d more",
-			root, size.jobs, entropy.MaxTree, n)
+			root, size.jobs, jobs.MaxTree, n)
 	}
 	size.jobs, size.reserved, size.calls = size.jobs+n, size.reserved+n, size.calls+1
 	return sizeClaim{size, n}, nil

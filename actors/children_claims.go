@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/claims"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/internal/turns"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/childkey"
 	"github.com/entropy-fabric/entropy/internal/pages"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -81,7 +82,7 @@ func (s *System) nameItem(ctx context.Context, h *claims.Hasher, sub *admission.
 // submission gets that child's idempotency key or ID, so that the child is reused instead of created again.
 func (s *System) claimChildren(ctx context.Context, by *admission.Request, subs []admission.Submission) ([]claims.Named, error) {
 	named := by.Actor().Spec.Named != nil // its outbox starts each child once
-	if named && entropy.SpawnerFrom(ctx).JobID != "" {
+	if named && jobs.SpawnerFrom(ctx).JobID != "" {
 		return nil, turns.OnlyTurns(by.Actor().ID)
 	}
 	if named || by.DryRun() {
@@ -132,7 +133,7 @@ func renameChildren(subs []admission.Submission, requests []claims.Request, name
 
 // existingChildren builds a claim for each existing child of an actor job, oldest first. A claim is the record by which
 // a later attempt finds and reuses a child. Earlier releases of Entropy created children without one.
-func (s *System) existingChildren(ctx context.Context, actor *entropy.Job) (list []entropy.ChildClaim, _ error) {
+func (s *System) existingChildren(ctx context.Context, actor *entropy.Job) (list []jobs.ChildClaim, _ error) {
 	h, arrays := claims.Hasher{Store: s.cfg.Store}, map[entropy.JobID]bool{}
 	for j, err := range pages.Jobs(ctx, s.cfg.Journal.Jobs, entropy.JobFilter{Parent: actor.ID}) {
 		switch {
@@ -145,10 +146,10 @@ func (s *System) existingChildren(ctx context.Context, actor *entropy.Job) (list
 				return nil, err
 			}
 			for i := range events {
-				list = append(list, entropy.ChildClaim{Name: claims.Adopted + string(j.ID), Work: h.StoredWork(j, events[i].IdempotencyKey)})
+				list = append(list, jobs.ChildClaim{Name: claims.Adopted + string(j.ID), Work: h.StoredWork(j, events[i].IdempotencyKey)})
 			}
 		case !arrays[j.Spec.Array.Of]: // an array's submission is not stored, so it can only be matched by key
-			list, arrays[j.Spec.Array.Of] = append(list, entropy.ChildClaim{Name: claims.Adopted + string(j.Spec.Array.Of)}), true
+			list, arrays[j.Spec.Array.Of] = append(list, jobs.ChildClaim{Name: claims.Adopted + string(j.Spec.Array.Of)}), true
 		}
 	}
 	slices.Reverse(list)
@@ -159,7 +160,7 @@ func (s *System) existingChildren(ctx context.Context, actor *entropy.Job) (list
 // if the actor job submits such a child again, a later attempt could match the rejected submission's claim instead of
 // the child that was created.
 func (s *System) forgetRefused(ctx context.Context, by *admission.Request, names []claims.Named, results []entropy.SubmitResult, err error) {
-	m := &claims.Claim{Assignment: entropy.SpawnerFrom(ctx).AssignmentID}
+	m := &claims.Claim{Assignment: jobs.SpawnerFrom(ctx).AssignmentID}
 	for i, n := range names {
 		why := err
 		if err == nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // delayedClaims is a journal that holds a worker's first claim between its session and the scheduler.
@@ -25,12 +26,12 @@ func (d delayedClaims) LastClaim(ctx context.Context, w entropy.WorkerID) (uint6
 // the worker's next claim gets a new job without delay.
 func TestAStateChangeOvertakesAClaim(t *testing.T) {
 	drain := func(w *node) {
-		if _, err := w.l.sys.SetWorker(context.Background(), "w1", entropy.WorkerDrain, entropy.Operation{}); err != nil {
+		if _, err := w.l.sys.SetWorker(context.Background(), "w1", jobs.WorkerDrain, entropy.Operation{}); err != nil {
 			w.l.t.Error(err)
 		}
 	}
 	resume := func(w *node) {
-		if _, err := w.l.sys.SetWorker(context.Background(), "w1", entropy.WorkerResume, entropy.Operation{}); err != nil {
+		if _, err := w.l.sys.SetWorker(context.Background(), "w1", jobs.WorkerResume, entropy.Operation{}); err != nil {
 			w.l.t.Error(err)
 		}
 	}
@@ -50,7 +51,7 @@ func TestAStateChangeOvertakesAClaim(t *testing.T) {
 				w := l.worker("w1")
 				c.before(w)
 				w.claims++
-				r := entropy.ClaimRequest{Incarnation: w.incarnation, ClaimSeq: w.claims, Want: 1, Wait: entropy.Duration(30 * time.Second)}
+				r := jobs.ClaimRequest{Incarnation: w.incarnation, ClaimSeq: w.claims, Want: 1, Wait: entropy.Duration(30 * time.Second)}
 				answered := make(chan struct{})
 				go func() {
 					l.sys.Claim(w.ctx, r)

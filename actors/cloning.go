@@ -14,6 +14,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/mail"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 	"github.com/entropy-fabric/entropy/internal/rights"
@@ -44,7 +46,7 @@ type cloning struct {
 // unit is one item to retry: a finished job, or an array together with the members that will run again.
 type unit struct {
 	job     *entropy.Job
-	array   *entropy.Array
+	array   *jobs.Array
 	whole   *entropy.Job // the array, summarized as a job
 	members []jobdir.Member
 	rerun   bool // a successful original array runs again, so the new array is not labeled as its retry
@@ -73,7 +75,7 @@ func (u *unit) jobs() (jobs []*entropy.Job) {
 
 func (s *System) newCloning(ctx context.Context, op entropy.Operation, dryRun bool) (*cloning, error) {
 	r, err := s.gate.Begin(ctx, dryRun)
-	return &cloning{s: s, request: r, tickets: make(admission.Tickets), principal: rights.Scope(entropy.PrincipalFrom(ctx)), op: op,
+	return &cloning{s: s, request: r, tickets: make(admission.Tickets), principal: rights.Scope(core.PrincipalFrom(ctx)), op: op,
 		to: make(map[entropy.JobID]entropy.JobID), partial: make(map[entropy.JobID]bool), runs: reruns.NewIndex(s.cfg.Journal),
 		edits: make(map[entropy.JobID][]arrayChange), actors: mail.Resumption{Service: s.mailService, Now: s.cfg.Now}}, err
 }
@@ -126,7 +128,7 @@ func (c *cloning) addArray(ctx context.Context, id entropy.JobID) error {
 }
 
 // statesToRetry checks that an array can be retried, and returns the states of the members that run again; nil means all.
-func (c *cloning) statesToRetry(ctx context.Context, a *entropy.Array, whole *entropy.Job) ([]entropy.State, error) {
+func (c *cloning) statesToRetry(ctx context.Context, a *jobs.Array, whole *entropy.Job) ([]entropy.State, error) {
 	id := a.ID
 	if !whole.State.Terminal() {
 		return nil, notEnded(whole)
@@ -139,8 +141,8 @@ func (c *cloning) statesToRetry(ctx context.Context, a *entropy.Array, whole *en
 	switch {
 	case err != nil:
 		return nil, err
-	case n > entropy.MaxGroup:
-		return nil, entropy.Errorf(entropy.CodeTooLarge, "cannot retry %d members of array %s: one retry creates at most %d jobs", n, id, entropy.MaxGroup).
+	case n > jobs.MaxGroup:
+		return nil, entropy.Errorf(entropy.CodeTooLarge, "cannot retry %d members of array %s: one retry creates at most %d jobs", n, id, jobs.MaxGroup).
 			WithHint("retry the failed members individually with entropy retry --array %s, or submit the array again", id)
 	case n == 0 && a.Rest == nil:
 		return nil, entropy.Errorf(entropy.CodeNotFound, "the members of array %s were removed by the retention policy", id).WithHint("submit the array again")
@@ -160,7 +162,7 @@ func (c *cloning) addMembers(u unit, next entropy.JobID) {
 
 // accept creates the new jobs atomically.
 func (c *cloning) accept(ctx context.Context) error {
-	g, err := entropy.NewGroup(nil, c.principal, c.s.clock.Now())
+	g, err := jobs.NewGroup(nil, c.principal, c.s.clock.Now())
 	if err != nil {
 		return err
 	}
@@ -184,7 +186,7 @@ func (c *cloning) accept(ctx context.Context) error {
 	return err
 }
 
-func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err error) {
+func (c *cloning) make(ctx context.Context, g *jobs.Group, u *unit) (err error) {
 	if u.array == nil {
 		j, err := c.groupJob(ctx, u, u.job, nil)
 		if err != nil {
@@ -193,7 +195,7 @@ func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err erro
 		return g.AddJob(j)
 	}
 	old, id := u.array, c.to[u.array.ID]
-	next := &entropy.Array{ID: id, Version: 1, SpecHash: string(operation.DerivedID("retry", old.SpecHash, string(old.ID))),
+	next := &jobs.Array{ID: id, Version: 1, SpecHash: string(operation.DerivedID("retry", old.SpecHash, string(old.ID))),
 		Spec: old.Spec, Count: len(u.members), First: old.FirstOfRest(), MaxRunning: old.MaxRunning, MaxFailures: old.MaxFailures,
 		CreatedAt: c.s.cfg.Now().UTC().Truncate(time.Millisecond)}
 	if n := len(u.members); n > 0 {
@@ -207,14 +209,14 @@ func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err erro
 		next.Spec.Here, next.Spec.Git = last.Here, ""
 	}
 	if r := old.Rest; r != nil { // the array was canceled before all its members were created
-		next.Rest, next.Count, next.Last = &entropy.ArrayRest{Count: r.Count, Replace: r.Replace}, next.Count+r.Count, old.Last
+		next.Rest, next.Count, next.Last = &jobs.ArrayRest{Count: r.Count, Replace: r.Replace}, next.Count+r.Count, old.Last
 	}
 	waited := len(u.members) > 0 && failedForDependency(newest(u.members).Current)
 	if u.limitTimes(&next.Spec, waited); waited && old.Rest != nil {
 		next.Rest.Held = old.Rest.Held
 	}
 	next.Spec.RetryOf = old.ID
-	labelRetry(&next.Spec, old.Job(new(entropy.ArrayTally)).OriginalArray())
+	labelRetry(&next.Spec, old.Job(new(jobs.ArrayTally)).OriginalArray())
 	if u.rerun {
 		labelRetry(&next.Spec, "")
 	}
@@ -222,7 +224,7 @@ func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err erro
 	if c.tickets[id], err = c.admitArray(ctx, u, &next.Spec); err != nil {
 		return err
 	}
-	jobs := make([]entropy.GroupJob, len(u.members))
+	jobs := make([]jobs.GroupJob, len(u.members))
 	for i, m := range u.members {
 		member := &entropy.ArrayMember{Of: id, Index: m.Index, MaxRunning: old.MaxRunning, MaxFailures: old.MaxFailures}
 		if jobs[i], err = c.groupJob(ctx, u, m.Current, member); err != nil {
@@ -244,10 +246,10 @@ func (c *cloning) admitArray(ctx context.Context, u *unit, spec *entropy.JobSpec
 	return c.request.AdmitRetry(ctx, x)
 }
 
-func (c *cloning) groupJob(ctx context.Context, u *unit, old *entropy.Job, member *entropy.ArrayMember) (entropy.GroupJob, error) {
+func (c *cloning) groupJob(ctx context.Context, u *unit, old *entropy.Job, member *entropy.ArrayMember) (jobs.GroupJob, error) {
 	spec := retried(old)
 	if err := c.applyMissedEdits(ctx, old, &spec); err != nil {
-		return entropy.GroupJob{}, err
+		return jobs.GroupJob{}, err
 	}
 	u.limitTimes(&spec, failedForDependency(old))
 	spec.After, spec.Array = u.after, member
@@ -256,11 +258,11 @@ func (c *cloning) groupJob(ctx context.Context, u *unit, old *entropy.Job, membe
 	}
 	ticket, err := c.request.AdmitRetry(ctx, admission.Retry{Old: old, Array: u.whole, Changes: u.changes, Spec: &spec})
 	if err != nil {
-		return entropy.GroupJob{}, err
+		return jobs.GroupJob{}, err
 	}
 	c.tickets[c.to[old.ID]] = ticket
 	hash, err := spec.SpecHash()
-	j := entropy.GroupJob{ID: c.to[old.ID], Hash: hash, Spec: spec, Hold: old.Held && failedForDependency(old)}
+	j := jobs.GroupJob{ID: c.to[old.ID], Hash: hash, Spec: spec, Hold: old.Held && failedForDependency(old)}
 	if c.resume && err == nil {
 		j.Inherited, err = c.inheritance(ctx, old)
 	}
@@ -290,7 +292,7 @@ func (u *unit) limitTimes(spec *entropy.JobSpec, waited bool) {
 // labelRetry labels the spec of a retried array or array member with the ID of the original array. If original is "",
 // the spec starts a new chain of retries.
 func labelRetry(spec *entropy.JobSpec, original entropy.JobID) {
-	spec.Labels = admission.WithLabel(spec.Labels, entropy.LabelRetryOf, string(original))
+	spec.Labels = admission.WithLabel(spec.Labels, jobs.LabelRetryOf, string(original))
 }
 
 // newest returns the member whose current job was created last.
@@ -412,6 +414,6 @@ func (s *System) checkRetry(ctx context.Context, r *entropy.BulkRequest, id entr
 	return cmp.Or(c.accept(ctx), notEnded(old))
 }
 
-func inherits(g *entropy.Group) bool {
-	return slices.ContainsFunc(g.Jobs, func(j entropy.GroupJob) bool { return len(j.Inherited)+len(j.Then) > 0 })
+func inherits(g *jobs.Group) bool {
+	return slices.ContainsFunc(g.Jobs, func(j jobs.GroupJob) bool { return len(j.Inherited)+len(j.Then) > 0 })
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -19,11 +20,11 @@ const (
 
 // inheritance returns a copy of old's checkpoints for a job that resumes from them, with their origin set. It fails
 // while a live worker is still uploading the newest.
-func (c *cloning) inheritance(ctx context.Context, old *entropy.Job) (_ []entropy.Checkpoint, err error) {
+func (c *cloning) inheritance(ctx context.Context, old *entropy.Job) (_ []jobs.Checkpoint, err error) {
 	for {
 		w, _ := c.s.registry.Info(shipped.CheckpointSender(old))
 		lostSpool := w.Spooled == 0 && w.LastHeartbeat != nil && w.LastHeartbeat.After(old.FinishedAt.Add(c.s.cfg.LeaseTTL))
-		if w.State != entropy.WorkerAlive || lostSpool {
+		if w.State != jobs.WorkerAlive || lostSpool {
 			break
 		}
 		if c.waited += checkpointPoll; c.waited > checkpointWait || retry.Sleep(ctx, checkpointPoll) != nil {

@@ -9,12 +9,13 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/results"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 )
 
 // dependencies returns the dependencies of a unit's new job or array. They are those of the old one, each replaced by
 // its current retry if it has one.
-func (c *cloning) dependencies(ctx context.Context, jobs *jobdir.Directory, u *unit) ([]entropy.Dependency, error) {
+func (c *cloning) dependencies(ctx context.Context, directory *jobdir.Directory, u *unit) ([]entropy.Dependency, error) {
 	old := []*entropy.Job{u.job}
 	for _, m := range u.members {
 		old = append(old, m.Original)
@@ -24,7 +25,7 @@ func (c *cloning) dependencies(ctx context.Context, jobs *jobdir.Directory, u *u
 		return nil, err
 	}
 	sub := entropy.Submission{ID: c.to[u.id()]}
-	for _, d := range entropy.SubmittedDependencies(cmp.Or(u.job, u.whole).Spec.After) {
+	for _, d := range jobs.SubmittedDependencies(cmp.Or(u.job, u.whole).Spec.After) {
 		if slices.Contains(pruned, d.Job) {
 			continue
 		}
@@ -35,14 +36,14 @@ func (c *cloning) dependencies(ctx context.Context, jobs *jobdir.Directory, u *u
 			sub.Spec.After = append(sub.Spec.After, d)
 		}
 	}
-	err = jobs.FollowDependencies(ctx, &sub, make(map[entropy.JobID][]entropy.Dependency))
+	err = directory.FollowDependencies(ctx, &sub, make(map[entropy.JobID][]entropy.Dependency))
 	return sub.Spec.After, err
 }
 
 // currentRun returns the ID that a new job should depend on in place of d.Job. That is the retry of d.Job, whether it
 // exists or is about to be created, or d.Job itself if no retry applies.
 func (c *cloning) currentRun(ctx context.Context, d entropy.Dependency) (entropy.JobID, error) {
-	if id := c.replacement(d.Job); id != d.Job || d.On == entropy.OnFailure {
+	if id := c.replacement(d.Job); id != d.Job || d.On == jobs.OnFailure {
 		return id, nil
 	}
 	up, err := c.s.jobs.Find(ctx, d.Job)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/patch"
 )
@@ -36,7 +37,7 @@ func (c *cloning) applyMissedEdits(ctx context.Context, old *entropy.Job, spec *
 // arrayChange is one edit of an array's template.
 type arrayChange struct {
 	jobs.SpecEdit
-	array *entropy.Array
+	array *jobs.Array
 }
 
 // editsOf reads an array's edits from its events, oldest first.
@@ -49,14 +50,14 @@ func (c *cloning) editsOf(ctx context.Context, id entropy.JobID) ([]arrayChange,
 	if err != nil {
 		return nil, err
 	}
-	var a entropy.Array
-	f := entropy.EventFilter{Entity: entropy.Entity(entropy.KindArray, string(id))}
+	var a jobs.Array
+	f := entropy.EventFilter{Entity: core.Entity(jobs.KindArray, string(id))}
 	for current != nil && current.Version > max(1, a.Version) {
 		page, err := c.s.cfg.Journal.Events(ctx, f)
 		if err != nil {
 			return nil, err
 		}
-		if f.After = page.Next; len(page.Events) == 0 || a.Version == 0 && page.Events[0].Type != entropy.ArraySubmitted {
+		if f.After = page.Next; len(page.Events) == 0 || a.Version == 0 && page.Events[0].Type != jobs.ArraySubmitted {
 			break // its events were pruned
 		}
 		for _, e := range page.Events {
@@ -64,7 +65,7 @@ func (c *cloning) editsOf(ctx context.Context, id entropy.JobID) ([]arrayChange,
 			if err := a.Apply(e); err != nil {
 				return nil, err
 			}
-			if e.Type != entropy.ArraySubmitted && e.Type != entropy.ArrayChanged {
+			if e.Type != jobs.ArraySubmitted && e.Type != jobs.ArrayChanged {
 				set, cleared := patch.Diff(&before, &a.Spec, new(entropy.JobSpec))
 				edits = append(edits, arrayChange{jobs.SpecEdit{At: e.TS, Change: entropy.SpecChange{Set: set, Clear: cleared}}, current})
 			}

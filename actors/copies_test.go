@@ -8,24 +8,26 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // copyKinds holds functions that make a worker's registration look as if it came from a copy of the machine.
-var copyKinds = map[string]func(*entropy.Registration){
-	"another host name": func(r *entropy.Registration) { r.BootID, r.Hostname = "boot-x", "copy" },
-	"another MAC":       func(r *entropy.Registration) { r.BootID, r.Origin.MAC = "boot-x", "02:00:00:00:00:02" },
-	"copied files":      func(r *entropy.Registration) { r.BootID, r.Origin.Inode = "boot-x", "8" },
-	"the same kernel":   func(r *entropy.Registration) { r.Origin.Inode = "8" },
-	"another mount":     func(r *entropy.Registration) { r.Origin.Device = "2" },
+var copyKinds = map[string]func(*jobs.Registration){
+	"another host name": func(r *jobs.Registration) { r.BootID, r.Hostname = "boot-x", "copy" },
+	"another MAC":       func(r *jobs.Registration) { r.BootID, r.Origin.MAC = "boot-x", "02:00:00:00:00:02" },
+	"copied files":      func(r *jobs.Registration) { r.BootID, r.Origin.Inode = "boot-x", "8" },
+	"the same kernel":   func(r *jobs.Registration) { r.Origin.Inode = "8" },
+	"another mount":     func(r *jobs.Registration) { r.Origin.Device = "2" },
 }
 
 // asReboot makes a registration look as if it came from the rebooted machine, or from an exact disk image of it.
-func asReboot(r *entropy.Registration) { r.BootID, r.Origin.Device = "boot-x", "2" }
+func asReboot(r *jobs.Registration) { r.BootID, r.Origin.Device = "boot-x", "2" }
 
 // exclusiveSpecs are the jobs that must not run twice.
 var exclusiveSpecs = map[string]entropy.JobSpec{
-	"key":      {ConcurrencyKey: "db", Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}},
-	"stop":     {Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}},
+	"key":      {ConcurrencyKey: "db", Disconnect: entropy.Disconnect{Worker: jobs.DisconnectStop}},
+	"stop":     {Disconnect: entropy.Disconnect{Worker: jobs.DisconnectStop}},
 	"no-retry": {Retry: entropy.RetryPolicy{NoRetry: true}},
 }
 
@@ -35,7 +37,7 @@ func withOriginal(t *testing.T, name string, spec entropy.JobSpec, f func(l *lab
 		inLabWith(t, func(l *lab) { l.log = io.Discard }, func(l *lab) {
 			id := l.submit(spec)
 			w := l.worker("w1")
-			w.reg.Origin = entropy.WorkerOrigin{Directory: "/var/lib/w", Device: "1", Inode: "7", MAC: "02:00:00:00:00:01"}
+			w.reg.Origin = jobs.WorkerOrigin{Directory: "/var/lib/w", Device: "1", Inode: "7", MAC: "02:00:00:00:00:01"}
 			w.register()
 			w.run()
 			w.beat()
@@ -47,7 +49,7 @@ func withOriginal(t *testing.T, name string, spec entropy.JobSpec, f func(l *lab
 
 // changed returns a copy of the worker n that has the same key but none of its jobs. The change function edits the
 // copy's registration.
-func (n *node) changed(change func(*entropy.Registration)) *node {
+func (n *node) changed(change func(*jobs.Registration)) *node {
 	c := &node{l: n.l, ctx: n.ctx, reg: n.reg}
 	change(&c.reg)
 	return c
@@ -88,7 +90,7 @@ func TestCopyCallsFirst(t *testing.T) {
 			}
 			l.wantCopies(1)
 
-			c.ctx = entropy.WithPrincipal(context.Background(), entropy.Principal{Role: entropy.RoleWorker, Name: "w2"})
+			c.ctx = core.WithPrincipal(context.Background(), core.Principal{Role: core.RoleWorker, Name: "w2"})
 			c.register()
 			l.wantCopies(0)
 		})
@@ -122,7 +124,7 @@ func TestExactImageSparesExclusiveJobs(t *testing.T) {
 			c.register() // its agent restarts
 			l.pass(10 * time.Second)
 			l.want(id, entropy.Running)
-			if r := w.register(); r.Held[0].Verdict != entropy.VerdictKeep {
+			if r := w.register(); r.Held[0].Verdict != jobs.VerdictKeep {
 				l.t.Errorf("the original is told %+v", r.Held)
 			}
 			w.live(30 * time.Second)
@@ -192,8 +194,8 @@ func TestKnownCopyWaitsForTheLease(t *testing.T) {
 		l.wantCopies(1)
 		l.pass(10 * time.Second)
 		c.refused(entropy.CodeUnavailable)
-		w.complete(w.held[0], entropy.OutcomeSucceeded)
-		if err := l.sys.Leave(w.ctx, entropy.LeaveRequest{Incarnation: w.incarnation, Final: true}); err != nil {
+		w.complete(w.held[0], jobs.OutcomeSucceeded)
+		if err := l.sys.Leave(w.ctx, jobs.LeaveRequest{Incarnation: w.incarnation, Final: true}); err != nil {
 			l.t.Fatal(err)
 		}
 		c.refused(entropy.CodeUnavailable)

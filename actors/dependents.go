@@ -8,6 +8,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -26,11 +28,11 @@ func (s *System) retryDependents(ctx context.Context, r *entropy.BulkRequest) (e
 }
 
 // items lists the retries.
-func (c *cloning) items() []entropy.BulkItem {
-	items := make([]entropy.BulkItem, len(c.units))
+func (c *cloning) items() []jobs.BulkItem {
+	items := make([]jobs.BulkItem, len(c.units))
 	for i := range c.units {
 		old := c.units[i].id()
-		items[i] = entropy.BulkItem{ID: old, New: c.to[old]}
+		items[i] = jobs.BulkItem{ID: old, New: c.to[old]}
 	}
 	return items
 }
@@ -162,7 +164,7 @@ func (c *cloning) addDependents(ctx context.Context, u unit) error {
 		case err != nil:
 			return err
 		case current == nil || !failedForDependency(current) && (!direct || c.cautious):
-		case c.cautious && !rights.Is(entropy.PrincipalFrom(ctx), current.Principal, current.CreatedAt):
+		case c.cautious && !rights.Is(core.PrincipalFrom(ctx), current.Principal, current.CreatedAt):
 			c.skipped[reruns.SubmittedAs(current)] = true
 		default:
 			if err := c.addDependent(ctx, current); err != nil {
@@ -184,12 +186,12 @@ func (c *cloning) unretried(ctx context.Context, j *entropy.Job) (*entropy.Job, 
 }
 
 // maxDependents bounds the jobs that depend on one job or array, their earlier retries included.
-const maxDependents = 10 * entropy.MaxGroup
+const maxDependents = 10 * jobs.MaxGroup
 
 // dependents returns the jobs that depend on one of the sources, oldest first.
 func (c *cloning) dependents(ctx context.Context, sources []entropy.JobID) (jobs []*entropy.Job, _ error) {
 	seen := make(map[entropy.JobID]bool)
-	within := entropy.PrincipalFrom(ctx).Within()
+	within := core.PrincipalFrom(ctx).Within()
 	for _, up := range sources {
 		ids, err := c.s.cfg.Journal.Dependents(ctx, up, maxDependents+1)
 		if err != nil {

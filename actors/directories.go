@@ -5,9 +5,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/dirwait"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -17,7 +17,7 @@ import (
 const rechecksAtOnce = 16
 
 // noteAccess records a worker's answer to a probe. A permanent problem holds no job back, so that the worker refuses it.
-func (s *System) noteAccess(k dirwait.Key, a *entropy.DirectoryAccess) {
+func (s *System) noteAccess(k dirwait.Key, a *jobs.DirectoryAccess) {
 	problem := ""
 	if a.Temporary {
 		problem = a.Problem
@@ -43,9 +43,9 @@ func (s *System) recheckDirectory(ctx context.Context, waiter dirwait.Waiter) {
 		return
 	}
 	p := dirid.Placement(&j.Spec)
-	question := &entropy.DirectoryProbe{Dir: p.Dir, Parents: p.Parents, Submitter: j.Principal}
+	question := &jobs.DirectoryProbe{Dir: p.Dir, Parents: p.Parents, Submitter: j.Principal}
 	if slices.ContainsFunc(waiter.Workers, s.needsAccounts) {
-		question.Account = s.accounts.Fill(ctx, []entropy.Assignment{{JobID: j.ID, Submitter: j.Principal, Spec: j.Spec}})[0].Account
+		question.Account = s.accounts.Fill(ctx, []jobs.Assignment{{JobID: j.ID, Submitter: j.Principal, Spec: j.Spec}})[0].Account
 	}
 	limited, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

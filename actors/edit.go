@@ -12,16 +12,17 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const verbEdit = "edit"
 
-// Edit implements entropy.Editor.
-func (s *System) Edit(ctx context.Context, id entropy.JobID, r entropy.EditRequest) (result entropy.EditResult, err error) {
+// Edit implements jobs.Editor.
+func (s *System) Edit(ctx context.Context, id entropy.JobID, r entropy.EditRequest) (result jobs.EditResult, err error) {
 	r.Change.Set = cloneSpec(&r.Change.Set)
-	e := &editing{s: s, cmd: jobs.Edit{EditRequest: r, Principal: entropy.PrincipalFrom(ctx).String()}}
+	e := &editing{s: s, cmd: jobs.Edit{EditRequest: r, Principal: core.PrincipalFrom(ctx).String()}}
 	if err := e.run(ctx, id); err != nil {
 		return result, err
 	}
@@ -120,7 +121,7 @@ func (e *editing) collect(ctx context.Context, j *entropy.Job) (err error) {
 	}
 	kind := entropy.KindJob
 	if j.Array != nil {
-		kind = entropy.KindArray
+		kind = jobs.KindArray
 	}
 	if _, done, err := e.lookup(ctx, kind, j.ID); err != nil || done {
 		return err
@@ -151,9 +152,9 @@ func (e *editing) collectMembers(ctx context.Context, whole *entropy.Job) (err e
 }
 
 func (e *editing) admit(ctx context.Context, request *admission.Edit) error {
-	if text, _ := json.Marshal(e.cmd.Change); len(text)*len(e.jobs) > entropy.MaxGroupSize { // admission refuses invalid JSON
+	if text, _ := json.Marshal(e.cmd.Change); len(text)*len(e.jobs) > jobs.MaxGroupSize { // admission refuses invalid JSON
 		return entropy.Errorf(entropy.CodeTooLarge, "an edit of %d bytes for each of %d jobs exceeds %d MiB in total",
-			len(text), len(e.jobs), entropy.MaxGroupSize>>20)
+			len(text), len(e.jobs), jobs.MaxGroupSize>>20)
 	}
 	for _, id := range e.arrays {
 		if err := request.AdmitArray(ctx, id, &e.cmd); err != nil {
@@ -179,7 +180,7 @@ func (e *editing) editArrays(ctx context.Context) error {
 		known[j.ID] = true
 	}
 	for _, id := range e.arrays {
-		record, done, err := e.lookup(ctx, entropy.KindArray, id)
+		record, done, err := e.lookup(ctx, jobs.KindArray, id)
 		if err != nil {
 			return err
 		} else if done {
@@ -189,7 +190,7 @@ func (e *editing) editArrays(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if a := v.(*entropy.Array); a.Last >= entropy.MaxArray {
+		if a := v.(*jobs.Array); a.Last >= jobs.MaxArray {
 			open, err := e.s.openMembers(ctx, id)
 			if err != nil {
 				return err
@@ -238,18 +239,18 @@ func (e *editing) editJob(ctx context.Context, id entropy.JobID) (j *entropy.Job
 	return j, done, err
 }
 
-func (e *editing) lookup(ctx context.Context, kind string, id entropy.JobID) (record *entropy.OperationRecord, done bool, err error) {
-	return e.s.ops.Lookup(ctx, partOf(ctx, e.cmd.Operation, id), verbEdit, entropy.Entity(kind, string(id)))
+func (e *editing) lookup(ctx context.Context, kind string, id entropy.JobID) (record *core.OperationRecord, done bool, err error) {
+	return e.s.ops.Lookup(ctx, partOf(ctx, e.cmd.Operation, id), verbEdit, core.Entity(kind, string(id)))
 }
 
-// arrayEdit asks the feeder to edit an array's template. The reply is the *entropy.Array.
+// arrayEdit asks the feeder to edit an array's template. The reply is the *jobs.Array.
 type arrayEdit struct {
 	id     entropy.JobID
 	cmd    *jobs.Edit
-	record *entropy.OperationRecord
+	record *core.OperationRecord
 }
 
-func (f *feeder) edit(ctx context.Context, m *arrayEdit) (*entropy.Array, error) {
+func (f *feeder) edit(ctx context.Context, m *arrayEdit) (*jobs.Array, error) {
 	a, err := f.s.jobs.Array(ctx, m.id)
 	if a == nil {
 		return nil, cmp.Or[error](err, entropy.Errorf(entropy.CodeNotFound, "array %s not found", m.id))

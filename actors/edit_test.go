@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func (l *lab) sweep(tenant string) {
@@ -21,7 +22,7 @@ func TestEditDelaysOnlyItsTenant(t *testing.T) {
 		w := l.worker("w")
 		unlock := l.sys.LockEdits("a")
 		for _, h := range []entropy.Held{w.run(), w.run()} {
-			w.complete(h, entropy.OutcomeFailed)
+			w.complete(h, jobs.OutcomeFailed)
 		}
 		if l.pass(time.Second); l.job("a").Stopped || !l.job("b").Stopped {
 			l.t.Error("only the other tenant's sweep should have stopped")

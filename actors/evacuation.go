@@ -6,13 +6,16 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
 // powerAlarms returns the alarms for a worker's evacuation and warnings. A completed evacuation raises no alarm
 // if an operator requested it.
-func powerAlarms(w *entropy.WorkerInfo) (all []entropy.Alarm) {
-	if w.State != entropy.WorkerAlive {
+func powerAlarms(w *entropy.WorkerInfo) (all []service.Alarm) {
+	if w.State != jobs.WorkerAlive {
 		return nil
 	}
 	reason, report := w.EvacuationReason(), w.Evacuation
@@ -32,7 +35,7 @@ func powerAlarms(w *entropy.WorkerInfo) (all []entropy.Alarm) {
 // hideEvacuatedJobs removes the job lists from the workers' evacuation reports if the caller is restricted to one
 // tenant, because the lists may include other tenants' jobs.
 func hideEvacuatedJobs(ctx context.Context, workers []entropy.WorkerInfo) []entropy.WorkerInfo {
-	if entropy.PrincipalFrom(ctx).Within() == "" {
+	if core.PrincipalFrom(ctx).Within() == "" {
 		return workers
 	}
 	for i := range workers {
@@ -63,7 +66,7 @@ func (s *System) explainEvacuation(j *entropy.Job, x *entropy.Explanation) {
 	for _, id := range workers {
 		if w, ok := s.registry.Info(id); ok && w.EvacuationReason() != "" {
 			text := fmt.Sprintf("worker %s is being evacuated (%s); %s", id, w.EvacuationReason(), fate)
-			x.Causes = append(x.Causes, entropy.Hurdle{Code: entropy.HurdleEvacuation, Text: text})
+			x.Causes = append(x.Causes, jobs.Hurdle{Code: jobs.HurdleEvacuation, Text: text})
 			x.Summary = x.Causes[0].Text
 		}
 	}
@@ -71,16 +74,16 @@ func (s *System) explainEvacuation(j *entropy.Job, x *entropy.Explanation) {
 
 // relaySaves asks rank 0 of a multi-node job to save a checkpoint if a rank on an evacuating worker is waiting
 // for one. The worker repeats its report with every heartbeat, so errors can be ignored.
-func (s *System) relaySaves(ctx context.Context, w entropy.WorkerID, report *entropy.Evacuation) {
+func (s *System) relaySaves(ctx context.Context, w entropy.WorkerID, report *jobs.Evacuation) {
 	if report == nil {
 		return
 	}
 	for _, e := range report.Jobs {
-		if !e.AwaitsSave || e.State != entropy.EvacuatedRunning {
+		if !e.AwaitsSave || e.State != jobs.EvacuatedRunning {
 			continue
 		}
 		if j, err := s.jobs.Find(ctx, e.JobID); err == nil && j.Holder(e.AssignmentID) == w {
-			s.registry.Save(j.Lease.WorkerID, entropy.SaveDirective{AssignmentID: j.Lease.AssignmentID, Evacuation: report.ID})
+			s.registry.Save(j.Lease.WorkerID, jobs.SaveDirective{AssignmentID: j.Lease.AssignmentID, Evacuation: report.ID})
 		}
 	}
 }
@@ -89,9 +92,9 @@ func (s *System) relaySaves(ctx context.Context, w entropy.WorkerID, report *ent
 // evacuated may have been waiting for that checkpoint. releaseEvacuees tells those workers to stop them.
 func (s *System) releaseEvacuees(j *entropy.Job) {
 	for _, m := range j.Members() {
-		awaits := func(e entropy.EvacuatedJob) bool { return e.AwaitsSave && e.AssignmentID == m.AssignmentID }
+		awaits := func(e jobs.EvacuatedJob) bool { return e.AwaitsSave && e.AssignmentID == m.AssignmentID }
 		if w, ok := s.registry.Info(m.WorkerID); ok && w.Evacuation != nil && slices.ContainsFunc(w.Evacuation.Jobs, awaits) {
-			s.registry.Stop(m.WorkerID, entropy.StopDirective{AssignmentID: m.AssignmentID, Reason: entropy.ReasonEvacuate})
+			s.registry.Stop(m.WorkerID, jobs.StopDirective{AssignmentID: m.AssignmentID, Reason: entropy.ReasonEvacuate})
 		}
 	}
 }

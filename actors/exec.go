@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/tunnel"
 )
@@ -20,11 +21,11 @@ func (s *System) openExec(ctx context.Context, id entropy.JobID, x *jobs.Exec) (
 	if err := cmp.Or(s.gate.MayExec(ctx, j), s.checkExec(j)); err != nil {
 		return nil, err
 	}
-	record := jobs.RequestExec{AssignmentID: j.Lease.AssignmentID, Command: x.Command, Principal: entropy.PrincipalFrom(ctx).String()}
+	record := jobs.RequestExec{AssignmentID: j.Lease.AssignmentID, Command: x.Command, Principal: core.PrincipalFrom(ctx).String()}
 	if _, err := s.jobs.Command(ctx, id, &job.Command{Cmd: record}); err != nil {
 		return nil, err
 	}
-	return s.tunnels.Open(ctx, j.Lease.WorkerID, entropy.TunnelOrder{JobID: id, AssignmentID: record.AssignmentID, Exec: x})
+	return s.tunnels.Open(ctx, j.Lease.WorkerID, jobs.TunnelOrder{JobID: id, AssignmentID: record.AssignmentID, Exec: x})
 }
 
 // checkExec returns an error unless j has a process, on a worker that can run a command beside it.

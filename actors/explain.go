@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // withReassignTime returns a copy of a lost job whose RetryAt is the time at which the job will be reassigned. Periods
@@ -62,7 +63,7 @@ func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	s.explainUnfit(j, &x)
 	s.explainFailedChild(ctx, j, &x)
 	for i := range x.Causes {
-		if x.Causes[i].Code == entropy.HurdleRetrySlot {
+		if x.Causes[i].Code == jobs.HurdleRetrySlot {
 			x.Causes[i].Fix = s.retries.of(j).raiseLimitCommand(j.QueueName())
 		}
 	}
@@ -96,12 +97,12 @@ func (s *System) explainLease(j *entropy.Job, x *entropy.Explanation) {
 	if j.State != entropy.Running || j.Lease == nil || len(x.Causes) > 0 {
 		return
 	}
-	if w, _ := s.registry.Info(j.Lease.WorkerID); w.State == entropy.WorkerLost && j.Spec.Nodes == nil {
+	if w, _ := s.registry.Info(j.Lease.WorkerID); w.State == jobs.WorkerLost && j.Spec.Nodes == nil {
 		left := max(0, j.Lease.TTL.D()-s.registry.Silence(w.ID, s.listening.Now())).Round(time.Second)
 		x.Summary = fmt.Sprintf("its worker %s is not responding; the job may still run there until its lease of %s ends in %s", w.ID, j.Lease.TTL, left)
 		return
 	}
-	if j.Spec.Disconnect.Worker == entropy.DisconnectStop && j.Lease.TTL.D() < s.minLeaseTTL(&j.Spec) {
+	if j.Spec.Disconnect.Worker == jobs.DisconnectStop && j.Lease.TTL.D() < s.minLeaseTTL(&j.Spec) {
 		x.Summary += fmt.Sprintf("; it keeps the lease of %s that it started with, so a failover may stop it", j.Lease.TTL)
 	}
 }
@@ -109,7 +110,7 @@ func (s *System) explainLease(j *entropy.Job, x *entropy.Explanation) {
 // explainUnfit adds a note to x if the job is running or lost and its worker has reported a fault, such as a full disk.
 func (s *System) explainUnfit(j *entropy.Job, x *entropy.Explanation) {
 	if t := j.LastAttempt(); t != nil && (j.State == entropy.Running || j.State == entropy.Lost) {
-		if w, _ := s.registry.Info(t.WorkerID); w.State == entropy.WorkerAlive && w.Unfit != "" {
+		if w, _ := s.registry.Info(t.WorkerID); w.State == jobs.WorkerAlive && w.Unfit != "" {
 			x.Notes = append(x.Notes, fmt.Sprintf("its worker %s is unfit: %s", w.ID, w.Unfit))
 		}
 	}
@@ -119,10 +120,10 @@ func (s *System) explainUnfit(j *entropy.Job, x *entropy.Explanation) {
 // such a member.
 func explainUnmade(j *entropy.Job, now time.Time) entropy.Explanation {
 	x := j.Explain(now)
-	h := entropy.Hurdle{Code: entropy.HurdleDependency, Text: behindMembers}
+	h := jobs.Hurdle{Code: jobs.HurdleDependency, Text: behindMembers}
 	if j.Held {
-		h = entropy.Hurdle{Code: entropy.HurdleHeld, Text: "its array is held", Fix: "entropy release " + string(j.Spec.Array.Of)}
+		h = jobs.Hurdle{Code: jobs.HurdleHeld, Text: "its array is held", Fix: "entropy release " + string(j.Spec.Array.Of)}
 	}
-	x.Summary, x.Causes = h.Text, []entropy.Hurdle{h}
+	x.Summary, x.Causes = h.Text, []jobs.Hurdle{h}
 	return x
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // explainLoan adds a note to x if an actor job has unfinished descendants. While the job runs, it lends its slot to
@@ -99,12 +100,12 @@ func (s *System) allWaitForChildren(ctx context.Context, ids []entropy.JobID) (b
 }
 
 // deadlock describes a deadlock. lendable is true if submitting the parents as actors might have avoided it.
-func deadlock(j *entropy.Job, holder entropy.JobID, lendable bool) entropy.Hurdle {
+func deadlock(j *entropy.Job, holder entropy.JobID, lendable bool) jobs.Hurdle {
 	text := fmt.Sprintf("likely deadlock: what it needs is held by parents that wait for their own children, such as job %s; ", holder)
 	if lendable {
 		text += "submit the parents with --actor (job.Actor() in Go, actor=True in Python), so that they lend their slots and CPUs to their children"
 	} else {
 		text += "memory, GPUs and concurrency keys are never lent, so request less for the parent, or give the child another key"
 	}
-	return entropy.Hurdle{Code: entropy.HurdleDeadlock, Text: text, Fix: "entropy cancel " + string(j.Parent())}
+	return jobs.Hurdle{Code: jobs.HurdleDeadlock, Text: text, Fix: "entropy cancel " + string(j.Parent())}
 }

@@ -85,7 +85,7 @@ func (s *System) settleFailures(ctx context.Context, id entropy.JobID) error {
 	}
 	cmd := jobs.SettleFailure{Stop: n.Reached()}
 	if cmd.Stop {
-		if _, err := s.feeder.Ask(ctx, &jobOperation{id: id, cmd: entropy.Hold{}}).Await(ctx); err != nil {
+		if _, err := s.feeder.Ask(ctx, &jobOperation{id: id, cmd: jobs.Hold{}}).Await(ctx); err != nil {
 			return err
 		}
 	}

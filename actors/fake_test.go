@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
 
@@ -15,8 +16,8 @@ type memory struct {
 	*memjournal.Journal
 	mu sync.Mutex // serializes appends, and guards the fields below
 
-	fail     func(entropy.Change) error // if set, an error from it fails the append
-	lie      func(entropy.Change) error // like fail, but the change is stored despite the error
+	fail     func(core.Change) error // if set, an error from it fails the append
+	lie      func(core.Change) error // like fail, but the change is stored despite the error
 	readOnly bool
 	hold     chan struct{} // if set, appends wait until it is closed
 	saves    chan struct{} // if set, each liveness save waits to receive from it
@@ -37,7 +38,7 @@ func (m *memory) restart() *memory {
 	return openMemory(m.Store.Clone())
 }
 
-func (m *memory) Append(ctx context.Context, changes ...entropy.Change) (entropy.Position, error) {
+func (m *memory) Append(ctx context.Context, changes ...core.Change) (entropy.Position, error) {
 	m.mu.Lock()
 	hold := m.hold
 	m.mu.Unlock()
@@ -58,20 +59,20 @@ func (m *memory) Append(ctx context.Context, changes ...entropy.Change) (entropy
 	return position, err
 }
 
-func (m *memory) AppendThen(change entropy.Change, then func(error)) {
+func (m *memory) AppendThen(change core.Change, then func(error)) {
 	_, err := m.Append(context.Background(), change)
 	then(err)
 }
 
 // set installs a function that can fail appends. Passing nil removes it.
-func (m *memory) set(fail func(entropy.Change) error) {
+func (m *memory) set(fail func(core.Change) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.fail = fail
 }
 
 // watch calls f at every append.
-func (m *memory) watch(f func()) { m.Tap(func([]entropy.Change) { f() }) }
+func (m *memory) watch(f func()) { m.Tap(func([]core.Change) { f() }) }
 
 func (m *memory) EachQueued(ctx context.Context, f func(*entropy.Job) error) error {
 	if m.unreadable != nil {

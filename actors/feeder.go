@@ -9,10 +9,12 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/internal/admission"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // feedBelow is the number of waiting members of a large array below which the feeder creates more.
-const feedBelow = 2 * entropy.ArrayPiece
+const feedBelow = 2 * jobs.ArrayPiece
 
 // lazyArrays tracks the large arrays whose members have not all been created yet. It is updated on each commit, and is
 // safe for concurrent use.
@@ -22,7 +24,7 @@ type lazyArrays struct {
 }
 
 type lazyArray struct {
-	array     *entropy.Array
+	array     *jobs.Array
 	waiting   int  // members that have been created, are unfinished and are not on a worker
 	scheduled bool // the most recently changed member is waiting for its start time or a dependency
 }
@@ -36,7 +38,7 @@ func (r *lazyArray) state() entropy.State {
 }
 
 // arrayChanged records an array's new state, and reports whether to wake the feeder.
-func (r *lazyArrays) arrayChanged(a *entropy.Array) bool {
+func (r *lazyArrays) arrayChanged(a *jobs.Array) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch known := r.arrays[a.ID]; {
@@ -106,7 +108,7 @@ func (s *System) loadLazyArrays(ctx context.Context) error {
 }
 
 // followArray applies a committed change of an array, and reports whether to wake the feeder.
-func (s *System) followArray(t *graphNews, before, a *entropy.Array) bool {
+func (s *System) followArray(t *graphNews, before, a *jobs.Array) bool {
 	s.gate.Queued.ArrayChanged(before, a)
 	switch {
 	case before == nil:
@@ -163,15 +165,15 @@ func (f *feeder) feedAll(c *es.Context) {
 }
 
 // makePiece creates the next batch of members and removes them from the array's Rest, in one append.
-func (f *feeder) makePiece(ctx context.Context, array *entropy.Array) error {
-	members, left, err := array.NextPiece(entropy.ArrayPiece)
+func (f *feeder) makePiece(ctx context.Context, array *jobs.Array) error {
+	members, left, err := array.NextPiece(jobs.ArrayPiece)
 	if err != nil {
 		return err
 	}
-	a := f.s.newAcceptance(&entropy.Group{Jobs: members}, nil, admission.Tickets{array.ID: admission.OfArray(array)})
+	a := f.s.newAcceptance(&jobs.Group{Jobs: members}, nil, admission.Tickets{array.ID: admission.OfArray(array)})
 	switch err := a.checkJobs(ctx); {
 	case entropy.ErrorCode(err) == entropy.CodeConflict: // an older job has the ID of a member
-		return f.operateOnUnmade(ctx, &jobOperation{id: array.ID, cmd: entropy.Cancel{Message: entropy.AsError(err).Message}})
+		return f.operateOnUnmade(ctx, &jobOperation{id: array.ID, cmd: jobs.Cancel{Message: entropy.AsError(err).Message}})
 	case err != nil:
 		return err
 	}
@@ -195,7 +197,7 @@ func (f *feeder) operateOnUnmade(ctx context.Context, o *jobOperation) error {
 	if err != nil || a.Unmade() == 0 {
 		return err
 	}
-	record, done, err := s.ops.Lookup(ctx, partOf(ctx, o.op, a.ID), o.verb, entropy.Entity(entropy.KindArray, string(a.ID)))
+	record, done, err := s.ops.Lookup(ctx, partOf(ctx, o.op, a.ID), o.verb, core.Entity(jobs.KindArray, string(a.ID)))
 	if err != nil || done {
 		return err
 	}

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // large submits an array named "big" with the given number of members, and lets the feeder create the first of them.
@@ -32,7 +35,7 @@ func (l *lab) cancelMembers(from, to int) {
 func (l *lab) wantPending(made, all int64) {
 	l.t.Helper()
 	st, err := l.sys.Status(l.t.Context())
-	got := []int64{l.states()[entropy.Pending], st.Jobs[entropy.Pending], l.job("big").Array.States[entropy.Pending], int64(l.use(entropy.DefaultTenant).Queued)}
+	got := []int64{l.states()[entropy.Pending], st.Jobs[entropy.Pending], l.job("big").Array.States[entropy.Pending], int64(l.use(jobs.DefaultTenant).Queued)}
 	if want := []int64{made, all, all, all}; err != nil || !slices.Equal(got, want) {
 		l.t.Fatalf("pending in the journal, the status, the array and the quota: %v, want %v; %v", got, want, err)
 	}
@@ -42,8 +45,8 @@ func (l *lab) wantPending(made, all int64) {
 // members reflect the operations applied to the whole array.
 func TestLargeArray(t *testing.T) {
 	inLab(t, func(l *lab) {
-		l.large(entropy.MaxLargeArray)
-		l.wantPending(2000, entropy.MaxLargeArray)
+		l.large(jobs.MaxLargeArray)
+		l.wantPending(2000, jobs.MaxLargeArray)
 		if j := l.want("big.999999", entropy.Pending); !slices.Equal(j.Spec.Command, []string{"part", "999999"}) {
 			t.Errorf("the last member runs %q", j.Spec.Command)
 		}
@@ -57,8 +60,8 @@ func TestLargeArray(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.crash()
-		l.wantPending(2000, entropy.MaxLargeArray)
-		l.journal.set(func(ch entropy.Change) error {
+		l.wantPending(2000, jobs.MaxLargeArray)
+		l.journal.set(func(ch core.Change) error {
 			if ch.Entity == "array:big" {
 				return entropy.Errorf(entropy.CodeDiskFull, "full")
 			}
@@ -66,10 +69,10 @@ func TestLargeArray(t *testing.T) {
 		})
 		l.worker("w1").end(0)
 		l.pass(time.Second)
-		l.wantPending(1999, entropy.MaxLargeArray-1)
+		l.wantPending(1999, jobs.MaxLargeArray-1)
 		l.journal.set(nil)
 		l.pass(time.Minute)
-		l.wantPending(2999, entropy.MaxLargeArray-1)
+		l.wantPending(2999, jobs.MaxLargeArray-1)
 		if j := l.job("big.2999"); j.Version == 0 || j.Priority() != 7 || j.Spec.Command[1] != "2999" {
 			t.Errorf("a later member: %+v", j)
 		}
@@ -124,7 +127,7 @@ func TestLargeArrayMeetsAnOlderJob(t *testing.T) {
 // A tenant's limit counts the members that would be made later.
 func TestLargeArrayAndQuota(t *testing.T) {
 	inLab(t, func(l *lab) {
-		l.limit(entropy.DefaultTenant, entropy.TenantPolicy{MaxQueued: 20_000})
+		l.limit(jobs.DefaultTenant, service.TenantPolicy{MaxQueued: 20_000})
 		if err := l.offer(entropy.Submission{Array: &entropy.ArraySpec{Last: 20_000}}); entropy.ErrorCode(err) != entropy.CodeForbidden {
 			t.Fatalf("one too many: %v", err)
 		}
@@ -143,8 +146,8 @@ func TestLargeArrayFiltered(t *testing.T) {
 			filter entropy.JobFilter
 			want   int64
 		}{
-			{entropy.JobFilter{Queue: entropy.DefaultQueue, Since: big.CreatedAt}, 50_000},
-			{entropy.JobFilter{Queue: entropy.DefaultQueue, Until: big.CreatedAt}, 0},
+			{entropy.JobFilter{Queue: jobs.DefaultQueue, Since: big.CreatedAt}, 50_000},
+			{entropy.JobFilter{Queue: jobs.DefaultQueue, Until: big.CreatedAt}, 0},
 		} {
 			r, err := l.sys.Bulk(l.t.Context(), entropy.BulkRequest{Verb: entropy.VerbCancel, Filter: c.filter, DryRun: true})
 			if err != nil || r.Matched != c.want {

@@ -7,10 +7,11 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // state returns a worker's state as recorded by the fleet.
-func (l *lab) state(w entropy.WorkerID) entropy.WorkerState {
+func (l *lab) state(w entropy.WorkerID) jobs.WorkerState {
 	l.t.Helper()
 	synctest.Wait()
 	all, err := l.sys.Workers(context.Background())
@@ -29,12 +30,12 @@ func (l *lab) state(w entropy.WorkerID) entropy.WorkerState {
 // polling starts a long poll for directives, which stays open until it returns or cancel is called.
 func (n *node) polling() (cancel func()) {
 	ctx, cancel := context.WithCancel(n.ctx)
-	known, err := n.l.sys.Directives(ctx, entropy.DirectivesRequest{Incarnation: n.incarnation})
+	known, err := n.l.sys.Directives(ctx, jobs.DirectivesRequest{Incarnation: n.incarnation})
 	if err != nil {
 		n.l.t.Fatal(err)
 	}
 	go func() {
-		_, _ = n.l.sys.Directives(ctx, entropy.DirectivesRequest{Incarnation: n.incarnation, Known: known.Version, Wait: entropy.Duration(time.Minute)})
+		_, _ = n.l.sys.Directives(ctx, jobs.DirectivesRequest{Incarnation: n.incarnation, Known: known.Version, Wait: entropy.Duration(time.Minute)})
 	}()
 	synctest.Wait()
 	return cancel
@@ -51,12 +52,12 @@ func TestGossipLosesEarly(t *testing.T) {
 		l.sys.Witness("w1", true)
 		l.pass(3900 * time.Millisecond)
 		l.want(id, entropy.Running)
-		if s := l.state("w1"); s != entropy.WorkerAlive {
+		if s := l.state("w1"); s != jobs.WorkerAlive {
 			t.Fatalf("worker is %s 5.9 s after its heartbeat", s)
 		}
 		l.pass(400 * time.Millisecond)
 		l.want(id, entropy.Retrying)
-		if s := l.state("w1"); s != entropy.WorkerLost {
+		if s := l.state("w1"); s != jobs.WorkerLost {
 			t.Errorf("worker is %s 6.3 s after its heartbeat", s)
 		}
 		if a := l.job(id).Attempts[0]; a.End != entropy.EndLost {
@@ -73,7 +74,7 @@ func TestGossipAloneExpiresNothing(t *testing.T) {
 		l.sys.Witness("w1", true)
 		w.live(2 * time.Minute)
 		l.want(id, entropy.Running)
-		if s := l.state("w1"); s != entropy.WorkerAlive {
+		if s := l.state("w1"); s != jobs.WorkerAlive {
 			t.Errorf("worker is %s", s)
 		}
 	})
@@ -115,12 +116,12 @@ func TestOpenClaimSpeaksForAWorker(t *testing.T) {
 // proves L-4, J-11: a job that may never run twice at once waits for its lease's end.
 func TestStopJobWaitsForItsLease(t *testing.T) {
 	inLab(t, func(l *lab) {
-		id, w := l.submit(entropy.JobSpec{Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}}), l.worker("w1")
+		id, w := l.submit(entropy.JobSpec{Disconnect: entropy.Disconnect{Worker: jobs.DisconnectStop}}), l.worker("w1")
 		w.run()
 		w.beat()
 		l.sys.Witness("w1", true)
 		l.pass(14 * time.Second)
-		if s := l.state("w1"); s != entropy.WorkerLost {
+		if s := l.state("w1"); s != jobs.WorkerLost {
 			t.Errorf("worker is %s", s)
 		}
 		l.want(id, entropy.Running)
@@ -150,7 +151,7 @@ func TestGossipChangesItsMind(t *testing.T) {
 			t.Errorf("losses %d, attempt %d after it came back", j.Losses, j.Attempt)
 		}
 		l.sys.Witness("never-registered", true)
-		if s := l.state("w1"); s != entropy.WorkerAlive {
+		if s := l.state("w1"); s != jobs.WorkerAlive {
 			t.Errorf("worker is %s", s)
 		}
 	})

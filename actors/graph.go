@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // graph is the dependency graph. It tracks the blocked jobs and the number of unfinished members of each array.
@@ -163,13 +164,13 @@ func (w *waitingJob) close(up entropy.JobID) {
 
 // needs reports whether the job waits for the success of another.
 func (w *waitingJob) needs(up entropy.JobID) bool {
-	return slices.ContainsFunc(w.after, func(d entropy.Dependency) bool { return d.Job == up && d.On != entropy.OnEnd })
+	return slices.ContainsFunc(w.after, func(d entropy.Dependency) bool { return d.Job == up && d.On != jobs.OnEnd })
 }
 
 // prune is called after a check has found a job still blocked. It removes the job's dependencies that the check saw as
 // ended; those may have ended before the job was added to the graph. It returns true if no dependency is left. That
 // means that the remaining ones ended during the check, so the check must be repeated.
-func (g *graph) prune(id entropy.JobID, at map[entropy.JobID]entropy.Standing) (again bool) {
+func (g *graph) prune(id entropy.JobID, at map[entropy.JobID]jobs.Standing) (again bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	w := g.waiting[id]

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -40,13 +42,13 @@ func (l *lab) all(subs ...entropy.Submission) []entropy.JobID {
 func (n *node) end(code int) entropy.JobID {
 	n.l.t.Helper()
 	h := n.run()
-	outcome := entropy.OutcomeSucceeded
+	outcome := jobs.OutcomeSucceeded
 	if code != 0 {
-		outcome = entropy.OutcomeFailed
+		outcome = jobs.OutcomeFailed
 	}
-	r, err := n.l.sys.Complete(n.ctx, entropy.CompleteRequest{Incarnation: n.incarnation, Items: []entropy.Completion{{JobID: h.JobID, AssignmentID: h.AssignmentID,
+	r, err := n.l.sys.Complete(n.ctx, jobs.CompleteRequest{Incarnation: n.incarnation, Items: []jobs.Completion{{JobID: h.JobID, AssignmentID: h.AssignmentID,
 		SpoolID: "spool", Outcome: outcome, Reason: entropy.ReasonExit, ExitCode: &code}}})
-	if err != nil || r[0].Verdict != entropy.VerdictAccepted {
+	if err != nil || r[0].Verdict != jobs.VerdictAccepted {
 		n.l.t.Fatal(err, r)
 	}
 	return h.JobID
@@ -118,7 +120,7 @@ func TestDependentsSurviveACrash(t *testing.T) {
 		l.all(entropy.Submission{ID: "up", Spec: once()}, entropy.Submission{ID: "arr", Spec: once("up"), Array: &entropy.ArraySpec{Last: 1}},
 			entropy.Submission{ID: "down", Spec: once("arr")}, entropy.Submission{ID: "later", Spec: once("down")})
 		stop := func(of ...string) {
-			l.journal.set(func(ch entropy.Change) error {
+			l.journal.set(func(ch core.Change) error {
 				for _, e := range of {
 					if len(ch.Events) > 0 && ch.Events[0].Type == e {
 						return entropy.Errorf(entropy.CodeUnavailable, "the process died here")
@@ -127,7 +129,7 @@ func TestDependentsSurviveACrash(t *testing.T) {
 				return nil
 			})
 		}
-		stop(entropy.JobEligible)
+		stop(jobs.JobEligible)
 		n.end(0)
 		l.want("arr.0", entropy.Scheduled)
 		l.crash()
@@ -151,7 +153,7 @@ func TestSettleIsRepeated(t *testing.T) {
 	inLab(t, func(l *lab) {
 		n := l.worker("w1")
 		l.all(entropy.Submission{ID: "up", Spec: once()}, entropy.Submission{ID: "down", Spec: once("up")})
-		l.journal.set(func(ch entropy.Change) error {
+		l.journal.set(func(ch core.Change) error {
 			if ch.Entity == "job:down" {
 				return entropy.Errorf(entropy.CodeDiskFull, "no room")
 			}
@@ -173,7 +175,7 @@ func TestEndDuringSubmission(t *testing.T) {
 		n := l.worker("w1")
 		l.all(entropy.Submission{ID: "up", Spec: once()}, entropy.Submission{ID: "other", Spec: once()})
 		gate := make(chan struct{})
-		l.journal.set(func(ch entropy.Change) error {
+		l.journal.set(func(ch core.Change) error {
 			if ch.Entity == "job:down" && gate != nil {
 				g := gate
 				gate = nil
@@ -207,7 +209,7 @@ func TestGroupBesideActors(t *testing.T) {
 	inLab(t, func(l *lab) {
 		n := l.worker("w1")
 		// Make the job's actor cache "not found".
-		_, _ = l.sys.Ack(n.ctx, entropy.AckRequest{Incarnation: n.incarnation, Items: []entropy.Held{{JobID: "g", AssignmentID: "a"}}})
+		_, _ = l.sys.Ack(n.ctx, jobs.AckRequest{Incarnation: n.incarnation, Items: []entropy.Held{{JobID: "g", AssignmentID: "a"}}})
 		l.all(entropy.Submission{ID: "g", Spec: once(), Atomic: true})
 		j, err := l.sys.Cancel(context.Background(), "g", entropy.Operation{})
 		if err != nil || j.State != entropy.Canceled {

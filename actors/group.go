@@ -9,6 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/admission"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // submitGroup accepts or rejects submissions atomically, by writing all new jobs in one append. It bypasses the
@@ -29,7 +31,7 @@ func (s *System) submitGroup(ctx context.Context, r *admission.Request, subs []a
 			return nil, err
 		}
 	}
-	g, err := entropy.NewGroup(own, r.Owner(), s.cfg.Now()) // its error identifies the invalid submission
+	g, err := jobs.NewGroup(own, r.Owner(), s.cfg.Now()) // its error identifies the invalid submission
 	for i := range subs {
 		err = cmp.Or(err, subs[i].Ticket.Err())
 	}
@@ -49,7 +51,7 @@ func (s *System) submitGroup(ctx context.Context, r *admission.Request, subs []a
 
 // acceptGroup creates the jobs and arrays of a group that do not exist yet, and returns their IDs. keys holds
 // the idempotency keys, indexed by GroupJob.From.
-func (s *System) acceptGroup(ctx context.Context, r *admission.Request, g *entropy.Group, tickets admission.Tickets, keys []string) (
+func (s *System) acceptGroup(ctx context.Context, r *admission.Request, g *jobs.Group, tickets admission.Tickets, keys []string) (
 	created map[entropy.JobID]bool, err error,
 ) {
 	done, err := r.Reserve(ctx, g, tickets)
@@ -71,7 +73,7 @@ func (s *System) acceptGroup(ctx context.Context, r *admission.Request, g *entro
 	if err := s.checkpoints.StoreInherited(g); err != nil { // first without the lock, because a standby may take long to get them
 		return nil, err
 	}
-	if inherits(g) || slices.ContainsFunc(g.Jobs, func(j entropy.GroupJob) bool { return len(j.Spec.After) > 0 }) {
+	if inherits(g) || slices.ContainsFunc(g.Jobs, func(j jobs.GroupJob) bool { return len(j.Spec.After) > 0 }) {
 		s.removal.RLock() // dependencies and inherited checkpoints must still exist at the commit
 		defer s.removal.RUnlock()
 	}
@@ -100,17 +102,17 @@ func (s *System) acceptGroup(ctx context.Context, r *admission.Request, g *entro
 // acceptance is one attempt at accepting a group.
 type acceptance struct {
 	s       *System
-	group   *entropy.Group
+	group   *jobs.Group
 	keys    []string
 	tickets admission.Tickets
 
 	known   map[entropy.JobID]bool // jobs and arrays of the group that already exist with the same spec
-	at      map[entropy.JobID]entropy.Standing
+	at      map[entropy.JobID]jobs.Standing
 	created map[entropy.JobID]bool
-	changes []entropy.Change
+	changes []core.Change
 }
 
-func (s *System) newAcceptance(g *entropy.Group, keys []string, tickets admission.Tickets) *acceptance {
+func (s *System) newAcceptance(g *jobs.Group, keys []string, tickets admission.Tickets) *acceptance {
 	return &acceptance{s: s, group: g, keys: keys, tickets: tickets, known: make(map[entropy.JobID]bool), created: make(map[entropy.JobID]bool)}
 }
 
@@ -153,7 +155,7 @@ func (a *acceptance) plan(ctx context.Context) error {
 }
 
 // numberMembers gives the members of a batch array its number, for SLURM_ARRAY_JOB_ID.
-func (a *acceptance) numberMembers(arr *entropy.Array) (err error) {
+func (a *acceptance) numberMembers(arr *jobs.Array) (err error) {
 	if arr.Spec.Batch == nil {
 		return nil
 	}
@@ -211,7 +213,7 @@ func (a *acceptance) checkJobs(ctx context.Context) error {
 	return nil
 }
 
-func (a *acceptance) checkJob(ctx context.Context, j *entropy.GroupJob, states map[entropy.JobID]entropy.State) error {
+func (a *acceptance) checkJob(ctx context.Context, j *jobs.GroupJob, states map[entropy.JobID]entropy.State) error {
 	_, exists := states[j.ID]
 	if m := j.Spec.Array; m != nil && a.known[m.Of] {
 		a.known[j.ID] = true
@@ -278,20 +280,20 @@ func (a *acceptance) checkUpstream(ctx context.Context) error {
 
 // addJobs builds the journal changes that create the new jobs.
 func (a *acceptance) addJobs(ctx context.Context) error {
-	jobs := a.group.Jobs
-	for i := range jobs {
-		if id := jobs[i].ID; !a.known[id] {
+	members := a.group.Jobs
+	for i := range members {
+		if id := members[i].ID; !a.known[id] {
 			a.created[id] = true
 		}
 	}
 	for id := range a.created {
-		a.at[id] = entropy.Standing{State: entropy.Pending} // a dependency that is created in this group has not ended
+		a.at[id] = jobs.Standing{State: entropy.Pending} // a dependency that is created in this group has not ended
 	}
 	now := a.s.cfg.Now()
 	var key *entropy.Dependency // the members of an array share one dependency slice, so evaluate it once
 	blocked := false
-	for i := range jobs {
-		j := &jobs[i]
+	for i := range members {
+		j := &members[i]
 		if a.known[j.ID] {
 			continue
 		}
@@ -299,7 +301,7 @@ func (a *acceptance) addJobs(ctx context.Context) error {
 		case len(after) == 0:
 			key, blocked = nil, false
 		case &after[0] != key:
-			how := entropy.Settlement(after, a.at)
+			how := jobs.Settlement(after, a.at)
 			key, blocked = &after[0], how.Open > 0 || how.Broken != ""
 		}
 		number, err := a.s.numbers.next(ctx, j.ID)
@@ -311,9 +313,9 @@ func (a *acceptance) addJobs(ctx context.Context) error {
 		if j.From < len(a.keys) {
 			cmd.Operation = a.keys[j.From]
 		}
-		cmds := append([]entropy.JobCommand{cmd}, j.Then...)
+		cmds := append([]jobs.JobCommand{cmd}, j.Then...)
 		if j.Priority != nil {
-			cmds = append(cmds, entropy.Reprioritize{Priority: *j.Priority})
+			cmds = append(cmds, jobs.Reprioritize{Priority: *j.Priority})
 		}
 		ch, err := newJob(j.ID, cmds, now)
 		if err != nil {
@@ -325,9 +327,9 @@ func (a *acceptance) addJobs(ctx context.Context) error {
 }
 
 // newJob returns the journal change that creates a job from its initial commands.
-func newJob(id entropy.JobID, cmds []entropy.JobCommand, now time.Time) (entropy.Change, error) {
+func newJob(id entropy.JobID, cmds []jobs.JobCommand, now time.Time) (core.Change, error) {
 	j := &entropy.Job{ID: id}
-	ch := entropy.Change{Entity: entropy.Entity(entropy.KindJob, string(id)), Before: j}
+	ch := core.Change{Entity: core.Entity(entropy.KindJob, string(id)), Before: j}
 	for _, cmd := range cmds {
 		d, err := j.Decide(cmd, now)
 		if err != nil {

@@ -10,21 +10,23 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // misbehave installs a fault function that the journal calls for every change. Passing nil removes it.
-func (l *lab) misbehave(f func(entropy.Change) error) {
+func (l *lab) misbehave(f func(core.Change) error) {
 	l.journal.mu.Lock()
 	defer l.journal.mu.Unlock()
 	l.journal.fail = f
 }
 
 // times returns a fault function that calls f for the first n changes whose last event has type typ.
-func times(n int, typ string, f func() error) func(entropy.Change) error {
-	return func(ch entropy.Change) error {
+func times(n int, typ string, f func() error) func(core.Change) error {
+	return func(ch core.Change) error {
 		if n == 0 || len(ch.Events) == 0 || ch.Events[len(ch.Events)-1].Type != typ {
 			return nil
 		}
@@ -36,7 +38,7 @@ func times(n int, typ string, f func() error) func(entropy.Change) error {
 // claiming starts a long-polling claim and returns a channel for its result.
 func (n *node) claiming(wait time.Duration) <-chan int {
 	n.claims++
-	r := entropy.ClaimRequest{Incarnation: n.incarnation, ClaimSeq: n.claims, Want: 1, Wait: entropy.Duration(wait)}
+	r := jobs.ClaimRequest{Incarnation: n.incarnation, ClaimSeq: n.claims, Want: 1, Wait: entropy.Duration(wait)}
 	done := make(chan int, 1)
 	go func() {
 		a, err := n.l.sys.Claim(n.ctx, r)
@@ -89,8 +91,8 @@ func TestRefusedChangeKeepsTheLeaseTimer(t *testing.T) {
 				id := l.submit(entropy.JobSpec{})
 				w := l.worker("w1")
 				h := w.run()
-				l.misbehave(func(entropy.Change) error { return entropy.Errorf(code, "refused") })
-				if r := w.complete(h, entropy.OutcomeSucceeded); r.Verdict != entropy.VerdictRetry {
+				l.misbehave(func(core.Change) error { return entropy.Errorf(code, "refused") })
+				if r := w.complete(h, jobs.OutcomeSucceeded); r.Verdict != jobs.VerdictRetry {
 					t.Errorf("completion: %+v", r)
 				}
 				l.misbehave(nil)
@@ -185,7 +187,7 @@ func TestLeaveEndsTheClaim(t *testing.T) {
 	inLab(t, func(l *lab) {
 		w1, w2 := l.worker("w1"), l.worker("w2")
 		claim := w1.claiming(30 * time.Second)
-		if err := l.sys.Leave(w1.ctx, entropy.LeaveRequest{Incarnation: w1.incarnation}); err != nil {
+		if err := l.sys.Leave(w1.ctx, jobs.LeaveRequest{Incarnation: w1.incarnation}); err != nil {
 			t.Fatal(err)
 		}
 		if got := l.answered(claim); got != 0 {
@@ -208,11 +210,11 @@ func TestResumeEndsTheIdleClaim(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		set(entropy.WorkerDrain)
+		set(jobs.WorkerDrain)
 		l.submit(entropy.JobSpec{})
 		idle := w.claiming(time.Minute)
 		l.pass(time.Second)
-		set(entropy.WorkerResume)
+		set(jobs.WorkerResume)
 		if got := l.answered(idle); got != 0 {
 			t.Errorf("a drained worker's claim got %d", got)
 		}
@@ -336,8 +338,8 @@ func TestCanceledJobsLeaveTheQueue(t *testing.T) {
 func TestRefusedRegistrationLeavesNothing(t *testing.T) {
 	inLab(t, func(l *lab) {
 		for i := range 5 {
-			ctx := entropy.WithPrincipal(context.Background(), entropy.Principal{Role: entropy.RoleJoin, Name: fmt.Sprint("w", i), KeyHash: "k"})
-			if _, err := l.sys.Register(ctx, entropy.Registration{KeyHash: "k"}); entropy.ErrorCode(err) != entropy.CodeInvalid {
+			ctx := core.WithPrincipal(context.Background(), core.Principal{Role: core.RoleJoin, Name: fmt.Sprint("w", i), KeyHash: "k"})
+			if _, err := l.sys.Register(ctx, jobs.Registration{KeyHash: "k"}); entropy.ErrorCode(err) != entropy.CodeInvalid {
 				t.Fatal(err)
 			}
 		}

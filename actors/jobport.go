@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 )
 
@@ -28,7 +29,7 @@ var (
 const replyTimeout = 30 * time.Second
 
 // Offer implements scheduler.Jobs.
-func (p *jobPort) Offer(id entropy.JobID, lease entropy.Assign, claim uint64, replyTo es.Ref) {
+func (p *jobPort) Offer(id entropy.JobID, lease jobs.Assign, claim uint64, replyTo es.Ref) {
 	p.s.jobs.Tell(string(id), &job.Offer{Assign: lease, ReplyTo: replyTo,
 		Answer: func(id entropy.JobID, j *entropy.Job, err error) any {
 			return &scheduler.Answer{Claim: claim, ID: id, Job: j, Err: err}
@@ -36,7 +37,7 @@ func (p *jobPort) Offer(id entropy.JobID, lease entropy.Assign, claim uint64, re
 }
 
 // Preempt implements scheduler.Jobs.
-func (p *jobPort) Preempt(id entropy.JobID, cmd entropy.Preempt) {
+func (p *jobPort) Preempt(id entropy.JobID, cmd jobs.Preempt) {
 	p.s.jobs.Tell(string(id), &job.Command{Cmd: cmd})
 }
 
@@ -46,18 +47,18 @@ func (p *jobPort) Look(ctx context.Context, id entropy.JobID) (*entropy.Job, err
 }
 
 // Renew implements fleet.Jobs.
-func (p *jobPort) Renew(h entropy.Held, w *entropy.Worker, at time.Duration, replyTo es.Ref) {
+func (p *jobPort) Renew(h entropy.Held, w *jobs.Worker, at time.Duration, replyTo es.Ref) {
 	p.s.jobs.Tell(string(h.JobID), &job.Renew{Held: h, WorkerID: w.ID, Incarnation: w.Incarnation, At: at, ReplyTo: replyTo,
-		Answer: func(a entropy.AssignmentID, v entropy.Verdict, stop entropy.Reason) any {
+		Answer: func(a entropy.AssignmentID, v jobs.Verdict, stop entropy.Reason) any {
 			return &fleet.Verdict{AssignmentID: a, Verdict: v, Stop: stop}
 		}})
 }
 
 // Reattach implements fleet.Jobs.
-func (p *jobPort) Reattach(ctx context.Context, h entropy.Held, w *entropy.Worker) (entropy.Verdict, entropy.Reason, error) {
+func (p *jobPort) Reattach(ctx context.Context, h entropy.Held, w *jobs.Worker) (jobs.Verdict, entropy.Reason, error) {
 	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
 	defer cancel()
-	out, err := p.s.jobs.Command(ctx, h.JobID, &job.Command{Cmd: entropy.Reattach{AssignmentID: h.AssignmentID, WorkerID: w.ID,
+	out, err := p.s.jobs.Command(ctx, h.JobID, &job.Command{Cmd: jobs.Reattach{AssignmentID: h.AssignmentID, WorkerID: w.ID,
 		Incarnation: w.Incarnation, TTL: p.s.cfg.LeaseTTL}})
 	if err != nil {
 		return "", "", err
@@ -66,7 +67,7 @@ func (p *jobPort) Reattach(ctx context.Context, h entropy.Held, w *entropy.Worke
 }
 
 // EndLease implements fleet.Jobs.
-func (p *jobPort) EndLease(ctx context.Context, id entropy.JobID, end entropy.EndLease) error {
+func (p *jobPort) EndLease(ctx context.Context, id entropy.JobID, end jobs.EndLease) error {
 	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
 	defer cancel()
 	_, err := p.s.jobs.Command(ctx, id, &job.Command{Cmd: end})
@@ -101,7 +102,7 @@ func (p *jobPort) LastClaim(ctx context.Context, w entropy.WorkerID) (incarnatio
 }
 
 // Claim implements fleet.Claims.
-func (p *jobPort) Claim(ctx context.Context, w *entropy.Worker, r entropy.ClaimRequest) ([]*entropy.Job, error) {
+func (p *jobPort) Claim(ctx context.Context, w *jobs.Worker, r jobs.ClaimRequest) ([]*entropy.Job, error) {
 	r.Ahead = 0
 	jobs, _, err := p.ClaimAhead(ctx, w, r)
 	return jobs, err
@@ -109,7 +110,7 @@ func (p *jobPort) Claim(ctx context.Context, w *entropy.Worker, r entropy.ClaimR
 
 // ClaimAhead is like Claim, but also returns prefetched assignments: jobs that stay queued, and that the worker may ask
 // to start when a slot becomes free.
-func (p *jobPort) ClaimAhead(ctx context.Context, w *entropy.Worker, r entropy.ClaimRequest) ([]*entropy.Job, []entropy.Assignment, error) {
+func (p *jobPort) ClaimAhead(ctx context.Context, w *jobs.Worker, r jobs.ClaimRequest) ([]*entropy.Job, []jobs.Assignment, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.Wait.D()+replyTimeout)
 	defer cancel()
 	q := p.s.scheduler.Ask(ctx, &scheduler.Claim{Worker: w.ID,
@@ -129,17 +130,17 @@ func (p *jobPort) ClaimAhead(ctx context.Context, w *entropy.Worker, r entropy.C
 
 // preview builds the assignments for the jobs that the scheduler has chosen for worker w to prefetch. It records
 // nothing. If one of the jobs cannot be prefetched, it returns none, because the others would overtake that job.
-func (p *jobPort) preview(ctx context.Context, w entropy.WorkerID, marks []planner.Earmark) (ahead []entropy.Assignment) {
+func (p *jobPort) preview(ctx context.Context, w entropy.WorkerID, marks []planner.Earmark) (ahead []jobs.Assignment) {
 	questions := make([]es.Question, len(marks))
 	for i, m := range marks {
-		questions[i] = p.s.jobs.Ask(ctx, string(m.ID), &job.Preview{Assign: entropy.Assign{AssignmentID: m.Assignment, WorkerID: w,
+		questions[i] = p.s.jobs.Ask(ctx, string(m.ID), &job.Preview{Assign: jobs.Assign{AssignmentID: m.Assignment, WorkerID: w,
 			TTL: p.s.cfg.LeaseTTL, Resources: m.Resources}})
 	}
 	info, _ := p.s.registry.Info(w)
 	losesDirectory := info.Labels[uidrange.ModeLabel] == "" // release 0.5.0 starts a prefetched --here job in an empty directory
 	for _, q := range questions {
 		v, _ := q.Await(ctx) // any error surfaces again when the job is assigned
-		if a, ok := v.(*entropy.Assignment); ok && (a.Spec.Here == nil || !losesDirectory) {
+		if a, ok := v.(*jobs.Assignment); ok && (a.Spec.Here == nil || !losesDirectory) {
 			a.AckTimeout = entropy.Duration(planner.EarmarkTTL)
 			ahead = append(ahead, *a)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
@@ -103,9 +104,9 @@ func TestKindAloneMakesNamedActors(t *testing.T) {
 func TestKindDeployRestartsRetryingActors(t *testing.T) {
 	inKindLab(t, func(l kindLab) {
 		id, w := l.account("ann"), l.worker("w1")
-		w.reg.Labels = map[string]string{entropy.LabelActors: "yes", entropy.LabelSecrets: "yes"}
+		w.reg.Labels = map[string]string{jobs.LabelActors: "yes", jobs.LabelSecrets: "yes"}
 		w.register()
-		w.complete(w.run(), entropy.OutcomeFailed)
+		w.complete(w.run(), jobs.OutcomeFailed)
 		before := l.journal.Position()
 		if l.expect("", l.deploy("v1")); l.journal.Position() != before {
 			l.t.Error("an identical definition was recorded")
@@ -124,7 +125,7 @@ func TestKindDeployIsCompleted(t *testing.T) {
 	inKindLab(t, func(l kindLab) {
 		id := l.account("ann")
 		for command, recovers := range map[string]func(){"crash": l.crash, "error": func() { l.journal.set(nil) }} {
-			l.journal.set(func(ch entropy.Change) error {
+			l.journal.set(func(ch core.Change) error {
 				if strings.HasPrefix(ch.Entity, entropy.KindJob) {
 					return entropy.Errorf(entropy.CodeUnavailable, "no room")
 				}
@@ -182,7 +183,7 @@ func TestKindDefinedByAnActorIsLimitedLikeItsChildren(t *testing.T) {
 		if l.job(l.account("x")).Spec.Handler != "" {
 			l.t.Error("a message redefined a kind")
 		}
-		other := entropy.WithPrincipal(l.ctx, entropy.Principal{Role: entropy.RoleAdmin, Name: "other"})
+		other := core.WithPrincipal(l.ctx, core.Principal{Role: core.RoleAdmin, Name: "other"})
 		l.expect("", l.sys.DefineKind(other, "foreign", entropy.JobSpec{Handler: "h"}))
 		l.expect("different owners", send(ann, "foreign", entropy.JobSpec{}))
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/leases"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -36,7 +37,7 @@ func (s *System) minLeaseTTL(spec *entropy.JobSpec) (ttl time.Duration) {
 	if spec.Nodes != nil {
 		ttl = cmp.Or(s.policy.Load().MultiNodeLease.D(), long)
 	}
-	if once := spec.Disconnect.Worker == entropy.DisconnectStop || spec.Retry.NoRetry; once && s.cfg.Paired != nil && s.cfg.Paired() {
+	if once := spec.Disconnect.Worker == jobs.DisconnectStop || spec.Retry.NoRetry; once && s.cfg.Paired != nil && s.cfg.Paired() {
 		return max(ttl, long)
 	}
 	return ttl
@@ -54,7 +55,7 @@ func (s *System) AnnounceStop(ctx context.Context) {
 	awaited := func() bool {
 		return slices.ContainsFunc(s.extensions.Untold(), func(id entropy.WorkerID) bool {
 			w, _ := s.registry.Info(id)
-			return w.State == entropy.WorkerAlive
+			return w.State == jobs.WorkerAlive
 		})
 	}
 	if awaited() {
@@ -71,7 +72,7 @@ func (s *System) AnnounceStop(ctx context.Context) {
 // extendLeases fills in the lease extensions of a heartbeat reply. After AnnounceStop, it extends the leases of the
 // worker's multi-node jobs, and saves the extensions before it reports them. After the control plane has restarted, it
 // asks the worker to give them up.
-func (s *System) extendLeases(ctx context.Context, w entropy.WorkerID, h *entropy.Heartbeat, reply *entropy.HeartbeatReply) {
+func (s *System) extendLeases(ctx context.Context, w entropy.WorkerID, h *jobs.Heartbeat, reply *jobs.HeartbeatReply) {
 	reply.Extend = s.extensions.Withdraw(w, h)
 	if granted := s.extensions.Grant(w, h.Held, s.listening.Now()); len(granted) > 0 {
 		if err := s.saveLiveness(ctx, ""); err != nil {
@@ -103,14 +104,14 @@ func (s *System) explainMembers(ctx context.Context, j *entropy.Job, x *entropy.
 	v, err := s.jobs.Ask(ctx, string(j.ID), leases.Query{}).Await(ctx)
 	members, _ := v.([]leases.Member)
 	for _, m := range members {
-		if w, _ := s.registry.Info(m.Worker); w.State != entropy.WorkerLost && m.Silence <= 2*s.cfg.Heartbeat {
+		if w, _ := s.registry.Info(m.Worker); w.State != jobs.WorkerLost && m.Silence <= 2*s.cfg.Heartbeat {
 			continue
 		}
 		lease := "its lease of " + j.Lease.TTL.String()
 		if m.Extended {
 			lease = "its lease, which was extended for a restart of the control plane,"
 		}
-		x.Causes = append(x.Causes, entropy.Hurdle{Code: entropy.HurdleLost, Text: fmt.Sprintf(
+		x.Causes = append(x.Causes, jobs.Hurdle{Code: jobs.HurdleLost, Text: fmt.Sprintf(
 			"member %d on worker %s is not responding and may still run; no replacement starts until %s ends in %s",
 			m.Rank, m.Worker, lease, max(0, m.Left).Round(time.Second))})
 		x.Summary = x.Causes[0].Text

@@ -7,11 +7,12 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func (l *lab) runningCrew() (entropy.JobID, [2]*node) {
 	id, n := l.crew(entropy.JobSpec{})
-	other := make(chan entropy.ItemResult)
+	other := make(chan jobs.ItemResult)
 	go func() { other <- n[1].join() }()
 	n[0].join()
 	<-other
@@ -39,7 +40,7 @@ func (l *lab) announceStop(nodes ...*node) (extension time.Duration) {
 	l.pass(time.Millisecond)
 	for _, n := range nodes {
 		n.beats++
-		reply, err := l.sys.Heartbeat(n.ctx, entropy.Heartbeat{Incarnation: n.incarnation, Seq: n.beats, Held: n.held})
+		reply, err := l.sys.Heartbeat(n.ctx, jobs.Heartbeat{Incarnation: n.incarnation, Seq: n.beats, Held: n.held})
 		if err != nil {
 			l.t.Fatal(err)
 		}
@@ -80,7 +81,7 @@ func TestExtensionEndsWhenGivenUp(t *testing.T) {
 		id, n := l.runningCrew()
 		giveUp := func(by *node) {
 			by.beats++
-			beat := entropy.Heartbeat{Incarnation: by.incarnation, Seq: by.beats, Held: by.held, Unextended: []entropy.AssignmentID{n[1].held[0].AssignmentID}}
+			beat := jobs.Heartbeat{Incarnation: by.incarnation, Seq: by.beats, Held: by.held, Unextended: []entropy.AssignmentID{n[1].held[0].AssignmentID}}
 			if _, err := l.sys.Heartbeat(by.ctx, beat); err != nil {
 				t.Fatal(err)
 			}
@@ -130,7 +131,7 @@ func TestExpiryDuringAnUploadNamesTheLastHeartbeat(t *testing.T) {
 		id, nodes := l.running(1)
 		w := nodes[0]
 		w.live(10 * time.Second)
-		w.held[0].Spooled, w.held[0].Phase = true, entropy.PhaseSent
+		w.held[0].Spooled, w.held[0].Phase = true, jobs.PhaseSent
 		w.live(time.Minute)
 		w.beat()
 		want := "no heartbeat from w since " + time.Now().UTC().Format(time.RFC3339)

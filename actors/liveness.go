@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // savedLiveness caches the Liveness record that is on disk, and serializes writes to it.
@@ -43,17 +44,17 @@ func (s *System) livenessInterval() time.Duration {
 const maxAbsences = 32
 
 // absences returns the control plane's downtimes, including the one that ends now.
-func absences(l *Liveness, now time.Time) []entropy.Absence {
+func absences(l *Liveness, now time.Time) []jobs.Absence {
 	away := l.Away
 	if !l.SavedAt.IsZero() && now.After(l.SavedAt) {
 		now = now.UTC()
-		away = append(slices.Clone(away), entropy.Absence{From: l.SavedAt, To: &now})
+		away = append(slices.Clone(away), jobs.Absence{From: l.SavedAt, To: &now})
 	}
 	return away[max(0, len(away)-maxAbsences):]
 }
 
 // Absences returns the control plane's downtimes, oldest first. They are accurate to a few seconds.
-func (s *System) Absences() []entropy.Absence { return s.away }
+func (s *System) Absences() []jobs.Absence { return s.away }
 
 // unsavedSilence returns how long worker w would seem to have been silent if the control plane restarted now from the
 // saved [Liveness] record. The caller has just heard from w, so any such silence would be wrong. Repeated restarts do
@@ -82,7 +83,7 @@ func (s *System) saveHeard(ctx context.Context, w entropy.WorkerID) error {
 // saveHeard ensures that. While the disk is full it cannot write, but the reply must still be sent (H-3). limitRenewal
 // then shortens the renewal to the time that would be left after an immediate restart, and does so again for each later
 // heartbeat.
-func (s *System) limitRenewal(ctx context.Context, w entropy.WorkerID, reply *entropy.HeartbeatReply) error {
+func (s *System) limitRenewal(ctx context.Context, w entropy.WorkerID, reply *jobs.HeartbeatReply) error {
 	err := s.saveHeard(ctx, w)
 	if entropy.ErrorCode(err) != entropy.CodeDiskFull {
 		return err

@@ -10,6 +10,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves L-2, L-3: a worker that gets a heartbeat reply after being silent for most of its lease can rely on a full
@@ -37,7 +39,7 @@ func TestHeardJustBeforeACrash(t *testing.T) {
 // longer.
 func TestHeardWhileTheDiskIsFull(t *testing.T) {
 	inLab(t, func(l *lab) {
-		id := l.submit(entropy.JobSpec{Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}, Retry: entropy.RetryPolicy{Backoff: entropy.Duration(time.Minute)}})
+		id := l.submit(entropy.JobSpec{Disconnect: entropy.Disconnect{Worker: jobs.DisconnectStop}, Retry: entropy.RetryPolicy{Backoff: entropy.Duration(time.Minute)}})
 		w, regular := l.worker("w1"), l.worker("w2")
 		w.run()
 		regular.live(10 * time.Second)
@@ -46,7 +48,7 @@ func TestHeardWhileTheDiskIsFull(t *testing.T) {
 		l.pass(time.Second) // liveness is saved
 		beat := func(n *node) time.Duration {
 			n.beats++
-			r, err := l.sys.Heartbeat(n.ctx, entropy.Heartbeat{Incarnation: n.incarnation, Seq: n.beats, Held: n.held})
+			r, err := l.sys.Heartbeat(n.ctx, jobs.Heartbeat{Incarnation: n.incarnation, Seq: n.beats, Held: n.held})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -62,7 +64,7 @@ func TestHeardWhileTheDiskIsFull(t *testing.T) {
 		if deduct < 7*time.Second || deduct > 8*time.Second {
 			t.Errorf("deduct %s", deduct)
 		}
-		if _, err := l.sys.Ack(w.ctx, entropy.AckRequest{Incarnation: w.incarnation, Items: w.held}); entropy.ErrorCode(err) != entropy.CodeDiskFull {
+		if _, err := l.sys.Ack(w.ctx, jobs.AckRequest{Incarnation: w.incarnation, Items: w.held}); entropy.ErrorCode(err) != entropy.CodeDiskFull {
 			t.Errorf("an ACK that cannot be saved: %v", err)
 		}
 		l.crash()
@@ -89,7 +91,7 @@ func TestReturningWorkersShareASave(t *testing.T) {
 		var answered atomic.Int64
 		for _, w := range workers {
 			go func() {
-				if _, err := l.sys.Heartbeat(w.ctx, entropy.Heartbeat{Incarnation: w.incarnation, Seq: 1}); err != nil {
+				if _, err := l.sys.Heartbeat(w.ctx, jobs.Heartbeat{Incarnation: w.incarnation, Seq: 1}); err != nil {
 					t.Error(err)
 				}
 				answered.Add(1)
@@ -124,9 +126,9 @@ func TestLateWordOfTheOnlyWorker(t *testing.T) {
 		h := w.run()
 		l.pass(25 * time.Second)
 		l.want(id, entropy.Pending)
-		r, err := l.sys.Complete(w.ctx, entropy.CompleteRequest{Incarnation: w.incarnation, Items: []entropy.Completion{{JobID: h.JobID,
-			AssignmentID: h.AssignmentID, SpoolID: "spool", CompletionSeq: 1, Outcome: entropy.OutcomeFailed, Reason: entropy.ReasonWorkerError}}})
-		if err != nil || r[0].Verdict != entropy.VerdictAccepted {
+		r, err := l.sys.Complete(w.ctx, jobs.CompleteRequest{Incarnation: w.incarnation, Items: []jobs.Completion{{JobID: h.JobID,
+			AssignmentID: h.AssignmentID, SpoolID: "spool", CompletionSeq: 1, Outcome: jobs.OutcomeFailed, Reason: entropy.ReasonWorkerError}}})
+		if err != nil || r[0].Verdict != jobs.VerdictAccepted {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		w.held = nil
@@ -141,7 +143,7 @@ func TestLateWordOfTheOnlyWorker(t *testing.T) {
 func TestGroupSubmittedByMany(t *testing.T) {
 	inLab(t, func(l *lab) {
 		first := 3
-		l.journal.set(func(ch entropy.Change) error {
+		l.journal.set(func(ch core.Change) error {
 			if first--; first < 0 {
 				return nil
 			}
@@ -163,18 +165,18 @@ func TestTunnelWakesARestingWorker(t *testing.T) {
 	inLab(t, func(l *lab) {
 		id := l.submit(entropy.JobSpec{})
 		w := l.worker("w1")
-		w.reg.Labels = map[string]string{entropy.LabelConsole: "yes"}
+		w.reg.Labels = map[string]string{jobs.LabelConsole: "yes"}
 		w.register()
-		w.complete(w.run(), entropy.OutcomeSucceeded)
+		w.complete(w.run(), jobs.OutcomeSucceeded)
 		began := time.Now()
-		time.AfterFunc(time.Millisecond, func() { _, _ = l.sys.OpenTunnel(context.Background(), entropy.TunnelRequest{JobID: id}) })
+		time.AfterFunc(time.Millisecond, func() { _, _ = l.sys.OpenTunnel(context.Background(), jobs.TunnelRequest{JobID: id}) })
 		if w.claim(1); time.Since(began) != time.Millisecond {
 			t.Errorf("the claim ended after %s", time.Since(began))
 		}
 		for _, want := range []bool{true, false} { // an unanswered tunnel request expires after ten seconds
 			l.pass(6 * time.Second)
 			w.beats++
-			if r, err := l.sys.Heartbeat(w.ctx, entropy.Heartbeat{Incarnation: w.incarnation, Seq: w.beats}); err != nil || r.Tunnels != want {
+			if r, err := l.sys.Heartbeat(w.ctx, jobs.Heartbeat{Incarnation: w.incarnation, Seq: w.beats}); err != nil || r.Tunnels != want {
 				t.Errorf("heartbeat %d: %+v, %v", w.beats, r, err)
 			}
 		}
@@ -199,7 +201,7 @@ func TestLeaseOutlastsAFailover(t *testing.T) {
 				t.Errorf("explain says %q, want %q: %v", x.Summary, want, err)
 			}
 		}
-		stop := entropy.JobSpec{Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}, Retry: entropy.RetryPolicy{Backoff: entropy.Duration(time.Minute)}}
+		stop := entropy.JobSpec{Disconnect: entropy.Disconnect{Worker: jobs.DisconnectStop}, Retry: entropy.RetryPolicy{Backoff: entropy.Duration(time.Minute)}}
 		early := run(stop, actors.DefaultLeaseTTL)
 		paired.Store(true)
 		explains(early, "a failover may stop it")

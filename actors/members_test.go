@@ -6,17 +6,18 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // crew starts a job on two hosts, and returns the two fake workers.
 func (l *lab) crew(spec entropy.JobSpec) (id entropy.JobID, nodes [2]*node) {
 	l.t.Helper()
-	spec.Nodes, spec.Disconnect.Worker = &entropy.Nodes{Most: 2}, entropy.DisconnectStop
+	spec.Nodes, spec.Disconnect.Worker = &entropy.Nodes{Most: 2}, jobs.DisconnectStop
 	id = l.submit(spec)
-	got := make(chan []entropy.Assignment)
+	got := make(chan []jobs.Assignment)
 	for i, name := range []string{"w1", "w2"} {
 		n := l.worker(name)
-		n.reg.Labels = map[string]string{entropy.LabelNodes: "yes"}
+		n.reg.Labels = map[string]string{jobs.LabelNodes: "yes"}
 		n.register()
 		nodes[i] = n
 		go func() { got <- n.claim(1) }()
@@ -37,14 +38,14 @@ func (l *lab) crew(spec entropy.JobSpec) (id entropy.JobID, nodes [2]*node) {
 }
 
 // join accepts a member's assignment. It returns the reply, which arrives once all members have accepted.
-func (n *node) join() entropy.ItemResult { return n.joinFrom("") }
+func (n *node) join() jobs.ItemResult { return n.joinFrom("") }
 
 // joinFrom is join for a member that has restored a checkpoint.
-func (n *node) joinFrom(restored string) entropy.ItemResult {
+func (n *node) joinFrom(restored string) jobs.ItemResult {
 	n.l.t.Helper()
 	h := n.held[0]
-	h.Place = &entropy.MemberPlace{Address: n.reg.Hostname, Port: 7000, Restored: restored}
-	r, err := n.l.sys.Ack(n.ctx, entropy.AckRequest{Incarnation: n.incarnation, Items: []entropy.Held{h}})
+	h.Place = &jobs.MemberPlace{Address: n.reg.Hostname, Port: 7000, Restored: restored}
+	r, err := n.l.sys.Ack(n.ctx, jobs.AckRequest{Incarnation: n.incarnation, Items: []entropy.Held{h}})
 	if err != nil {
 		n.l.t.Fatal(err)
 	}
@@ -56,7 +57,7 @@ func (n *node) joinFrom(restored string) entropy.ItemResult {
 func TestMemberAcceptsAgain(t *testing.T) {
 	inLab(t, func(l *lab) {
 		id, n := l.crew(entropy.JobSpec{})
-		other := make(chan entropy.ItemResult)
+		other := make(chan jobs.ItemResult)
 		go func() { other <- n[1].join() }()
 		if r := n[0].join(); len(r.Places) != 2 || r.Places[1].Address != n[1].reg.Hostname {
 			t.Fatalf("the first learns %+v", r)
@@ -82,7 +83,7 @@ func TestMemberAcceptsAgain(t *testing.T) {
 func TestMemberAcceptsTooLate(t *testing.T) {
 	inLab(t, func(l *lab) {
 		id, n := l.crew(entropy.JobSpec{})
-		other := make(chan entropy.ItemResult)
+		other := make(chan jobs.ItemResult)
 		go func() { other <- n[1].join() }()
 		n[0].join()
 		<-other
@@ -114,14 +115,14 @@ func TestMemberDownloadsForLong(t *testing.T) {
 		live := func(d time.Duration, rate int64) {
 			for end := time.Now().Add(d); time.Now().Before(end); l.pass(5 * time.Second) {
 				for _, member := range n {
-					member.held[0].Sample = &entropy.Sample{Read: new(rate * time.Now().Unix())}
+					member.held[0].Sample = &jobs.Sample{Read: new(rate * time.Now().Unix())}
 					member.beat()
 				}
 			}
 		}
-		live(3*entropy.DefaultJoinTimeout, 1)
+		live(3*jobs.DefaultJoinTimeout, 1)
 		l.want(id, entropy.Assigned)
-		live(entropy.DefaultJoinTimeout+time.Minute, 0)
+		live(jobs.DefaultJoinTimeout+time.Minute, 0)
 		l.want(id, entropy.Pending)
 	})
 }

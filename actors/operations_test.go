@@ -6,6 +6,8 @@ import (
 	"testing/synctest"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 )
 
 // op returns an operation with the given ID.
@@ -39,8 +41,8 @@ func TestOperationThatChangedNothing(t *testing.T) {
 		}{
 			{"hold", hold, release, func() bool { return l.job(id).Held }},
 			{"prioritize", rank(7), rank(0), func() bool { return l.job(id).Priority() == 7 }},
-			{"drain", mode(entropy.WorkerDrain), mode(entropy.WorkerResume), worker},
-			{"pause", set(entropy.SchedulePause), set(entropy.ScheduleResume), paused},
+			{"drain", mode(jobs.WorkerDrain), mode(jobs.WorkerResume), worker},
+			{"pause", set(schedules.SchedulePause), set(schedules.ScheduleResume), paused},
 		} {
 			do := func(what string, f func(op string) error, want bool) {
 				t.Helper()
@@ -79,11 +81,11 @@ func TestOperationArrivesTwiceAtOnce(t *testing.T) {
 		for range copies {
 			go func() { _, err := l.sys.Hold(context.Background(), id, op("a")); outcomes <- err }()
 			go func() {
-				_, err := l.sys.SetWorker(context.Background(), "w1", entropy.WorkerDrain, op("b"))
+				_, err := l.sys.SetWorker(context.Background(), "w1", jobs.WorkerDrain, op("b"))
 				outcomes <- err
 			}()
 			go func() {
-				_, err := l.sys.SetSchedule(context.Background(), "nightly", entropy.SchedulePause, op("c"))
+				_, err := l.sys.SetSchedule(context.Background(), "nightly", schedules.SchedulePause, op("c"))
 				outcomes <- err
 			}()
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/accounting"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -26,8 +27,8 @@ func TestAnOutageIsNotCharged(t *testing.T) {
 			n.reg.BootID, h.Spooled = "boot-2", true
 			n.register()
 			n.beat()
-			_, err := n.l.sys.Complete(n.ctx, entropy.CompleteRequest{Incarnation: n.incarnation, Items: []entropy.Completion{{JobID: h.JobID,
-				AssignmentID: h.AssignmentID, SpoolID: "spool", Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonContract}}})
+			_, err := n.l.sys.Complete(n.ctx, jobs.CompleteRequest{Incarnation: n.incarnation, Items: []jobs.Completion{{JobID: h.JobID,
+				AssignmentID: h.AssignmentID, SpoolID: "spool", Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonContract}}})
 			n.l.wantCode(err, "")
 		},
 	} {
@@ -80,8 +81,8 @@ func TestAnAttemptOnASilentWorkerIsChargedInFull(t *testing.T) {
 			h := &w.held[0]
 			h.Spooled = true
 			w.register()
-			_, err := l.sys.Complete(w.ctx, entropy.CompleteRequest{Incarnation: w.incarnation, Items: []entropy.Completion{{JobID: id,
-				AssignmentID: h.AssignmentID, SpoolID: "spool", Outcome: entropy.OutcomeStopped, Usage: &entropy.Usage{Wall: entropy.Duration(3 * time.Hour)}}}})
+			_, err := l.sys.Complete(w.ctx, jobs.CompleteRequest{Incarnation: w.incarnation, Items: []jobs.Completion{{JobID: id,
+				AssignmentID: h.AssignmentID, SpoolID: "spool", Outcome: jobs.OutcomeStopped, Usage: &jobs.Usage{Wall: entropy.Duration(3 * time.Hour)}}}})
 			l.wantCode(err, "")
 			if got := accounting.Ran(&l.job(id).Attempts[0], time.Now()); got != 3*time.Hour {
 				t.Errorf("canceled %t: an attempt of 3 hours is charged %s", canceled, got)
@@ -98,7 +99,7 @@ func (l *lab) running(hosts int) (entropy.JobID, []*node) {
 		return w.run().JobID, []*node{w}
 	}
 	id, n := l.crew(entropy.JobSpec{})
-	other := make(chan entropy.ItemResult)
+	other := make(chan jobs.ItemResult)
 	go func() { other <- n[1].join() }()
 	n[0].join()
 	<-other

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // patient is the spec of a job that is reassigned only after its worker has been silent for ten minutes.
@@ -22,7 +24,7 @@ func TestSilentWorkerKeepsItsJob(t *testing.T) {
 		l.sys.Witness("w1", true)
 		l.stay(9*time.Minute, w2)
 		l.want(id, entropy.Lost)
-		l.explain(id, entropy.HurdleLost)
+		l.explain(id, jobs.HurdleLost)
 		w1.beat()
 		if j := l.want(id, entropy.Running); j.Losses != 0 || j.RetryAt != nil {
 			t.Errorf("reattached with %d losses, retry at %v", j.Losses, j.RetryAt)
@@ -68,7 +70,7 @@ func TestCertainLossDoesNotWait(t *testing.T) {
 			inLab(t, func(l *lab) {
 				id := l.submit(entropy.JobSpec{Queue: "training"})
 				l.setPolicy(func(p *entropy.Policy) {
-					p.Queues = map[string]entropy.QueuePolicy{"training": {ReassignAfter: entropy.Duration(time.Hour)}}
+					p.Queues = map[string]service.QueuePolicy{"training": {ReassignAfter: entropy.Duration(time.Hour)}}
 				})
 				w := l.worker("w1")
 				w.run()

@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 )
 
@@ -63,11 +65,11 @@ func (s *System) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Ope
 			return entropy.Policy{}, err
 		}
 	}
-	event, next, err := now.Change(p, entropy.PrincipalFrom(ctx).String(), op, s.cfg.Now())
+	event, next, err := now.Change(p, core.PrincipalFrom(ctx).String(), op, s.cfg.Now())
 	if err != nil {
 		return entropy.Policy{}, err
 	}
-	change := entropy.Change{Entity: entity, Expected: version, Events: []entropy.Event{event}, Before: now, State: next, Operation: record}
+	change := core.Change{Entity: entity, Expected: version, Events: []entropy.Event{event}, Before: now, State: next, Operation: record}
 	// Keep the lock until the outcome is known, even if the caller gives up.
 	if _, err := s.cfg.Journal.Append(context.WithoutCancel(ctx), change); err != nil {
 		return entropy.Policy{}, err
@@ -90,7 +92,7 @@ func orKept[T comparable](next, old *T) *T {
 }
 
 // sameExecutor reports whether two command policies name the same executor.
-func sameExecutor(a, b entropy.CommandPolicy) bool { return a.Executor == b.Executor }
+func sameExecutor(a, b actions.CommandPolicy) bool { return a.Executor == b.Executor }
 
 // followPolicy applies a committed policy. Calls must be in commit order.
 func (s *System) followPolicy(p *entropy.Policy) {

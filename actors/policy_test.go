@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 func (l *lab) setPolicy(edit func(*entropy.Policy)) {
@@ -43,7 +46,7 @@ func (l *lab) stay(d time.Duration, nodes ...*node) {
 // reports the pause, and starts when the queue is resumed.
 func TestPausedQueue(t *testing.T) {
 	inLab(t, func(l *lab) {
-		l.setPolicy(func(p *entropy.Policy) { p.Queues = map[string]entropy.QueuePolicy{"gpu": {Paused: true}} })
+		l.setPolicy(func(p *entropy.Policy) { p.Queues = map[string]service.QueuePolicy{"gpu": {Paused: true}} })
 		id := l.submit(entropy.JobSpec{Queue: "gpu"})
 		w := l.worker("w1")
 		if as := w.claim(1); len(as) != 0 {
@@ -74,15 +77,15 @@ func TestPausedQueue(t *testing.T) {
 // reports why. A job that needs a resource that no worker has reports that it can never run.
 func TestGPUsAreOwned(t *testing.T) {
 	inLab(t, func(l *lab) {
-		w := &node{l: l, reg: entropy.Registration{KeyHash: "key-w1", BootID: "boot-1", SpoolID: "spool", Hostname: "w1", Slots: 8, Resources: entropy.Resources{"gpu": 2 * entropy.Unit}}}
-		w.ctx = entropy.WithPrincipal(context.Background(), entropy.Principal{Role: entropy.RoleWorker, Name: "w1", KeyHash: "key-w1"})
+		w := &node{l: l, reg: jobs.Registration{KeyHash: "key-w1", BootID: "boot-1", SpoolID: "spool", Hostname: "w1", Slots: 8, Resources: entropy.Resources{"gpu": 2 * entropy.Unit}}}
+		w.ctx = core.WithPrincipal(context.Background(), core.Principal{Role: core.RoleWorker, Name: "w1", KeyHash: "key-w1"})
 		w.register()
 		one := entropy.JobSpec{Resources: entropy.Resources{"gpu": entropy.Unit}}
 		half := entropy.JobSpec{Resources: entropy.Resources{"gpu": entropy.Unit / 2}}
 		l.submit(one)
 		l.submit(half)
 		a := w.claim(8)
-		if len(a) != 2 || a[0].GPUs[0] != (entropy.GPUShare{Index: 0, Amount: entropy.Unit}) || a[1].GPUs[0] != (entropy.GPUShare{Index: 1, Amount: entropy.Unit / 2}) {
+		if len(a) != 2 || a[0].GPUs[0] != (jobs.GPUShare{Index: 0, Amount: entropy.Unit}) || a[1].GPUs[0] != (jobs.GPUShare{Index: 1, Amount: entropy.Unit / 2}) {
 			t.Fatalf("%+v", a)
 		}
 		for _, x := range a {
@@ -105,7 +108,7 @@ func TestGPUsAreOwned(t *testing.T) {
 		if x, _ := l.sys.Explain(context.Background(), never); !x.Never || !strings.Contains(x.Summary, "w1") {
 			t.Errorf("%+v", x)
 		}
-		if v := w.complete(w.held[0], entropy.OutcomeSucceeded); v.Verdict != entropy.VerdictAccepted {
+		if v := w.complete(w.held[0], jobs.OutcomeSucceeded); v.Verdict != jobs.VerdictAccepted {
 			t.Fatalf("%+v", v)
 		}
 		if got := w.claim(8); len(got) != 1 || got[0].JobID != waits || got[0].GPUs[0].Index != 0 {
@@ -129,16 +132,16 @@ func TestPreempted(t *testing.T) {
 		urgent := l.submit(entropy.JobSpec{Priority: 90})
 		l.stay(5*time.Second, w)
 		victim := l.want(ids[2], entropy.Running)
-		d, err := l.sys.Directives(w.ctx, entropy.DirectivesRequest{Incarnation: w.incarnation})
+		d, err := l.sys.Directives(w.ctx, jobs.DirectivesRequest{Incarnation: w.incarnation})
 		if err != nil || !victim.PreemptRequested || len(d.Stop) != 1 || d.Stop[0].Reason != entropy.ReasonPreempt || d.Stop[0].AssignmentID != victim.Lease.AssignmentID {
 			t.Fatalf("directives %+v, %v; %+v", d, err, victim)
 		}
 		if as := w.claim(1); len(as) != 0 {
 			t.Fatalf("the room was given away before it was free: %+v", as)
 		}
-		c := entropy.Completion{JobID: ids[2], AssignmentID: victim.Lease.AssignmentID, SpoolID: "spool", CompletionSeq: 1, Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonPreempt}
-		r, err := l.sys.Complete(w.ctx, entropy.CompleteRequest{Incarnation: w.incarnation, Items: []entropy.Completion{c}})
-		if err != nil || r[0].Verdict != entropy.VerdictAccepted {
+		c := jobs.Completion{JobID: ids[2], AssignmentID: victim.Lease.AssignmentID, SpoolID: "spool", CompletionSeq: 1, Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonPreempt}
+		r, err := l.sys.Complete(w.ctx, jobs.CompleteRequest{Incarnation: w.incarnation, Items: []jobs.Completion{c}})
+		if err != nil || r[0].Verdict != jobs.VerdictAccepted {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		if as := w.claim(1); len(as) != 1 || as[0].JobID != urgent {
@@ -161,7 +164,7 @@ func TestRetryStorm(t *testing.T) {
 			w.run()
 		}
 		for _, h := range w.held {
-			w.complete(h, entropy.OutcomeFailed)
+			w.complete(h, jobs.OutcomeFailed)
 		}
 		w.held = nil
 		l.stay(20*time.Second, w)
@@ -172,7 +175,7 @@ func TestRetryStorm(t *testing.T) {
 					pending++
 				case entropy.Retrying:
 					retrying++
-					l.explain(id, entropy.HurdleRetrySlot)
+					l.explain(id, jobs.HurdleRetrySlot)
 				}
 			}
 			return pending, retrying
@@ -187,7 +190,7 @@ func TestRetryStorm(t *testing.T) {
 			t.Fatalf("after a restart %d queued, %d wait for a retry slot", p, r)
 		}
 		h := w.run()
-		w.complete(h, entropy.OutcomeSucceeded)
+		w.complete(h, jobs.OutcomeSucceeded)
 		l.pass(100 * time.Millisecond) // shorter than the waker's polling interval
 		if p, r := count(); p != 2 || r != 1 {
 			t.Fatalf("after one has ended %d queued, %d wait for a retry slot", p, r)
@@ -217,13 +220,13 @@ func TestProbationOfAWorker(t *testing.T) {
 		for range 6 {
 			l.submit(entropy.JobSpec{})
 		}
-		set(entropy.WorkerQuarantine)
-		set(entropy.WorkerResume)
+		set(jobs.WorkerQuarantine)
+		set(jobs.WorkerResume)
 		for i := range 3 {
 			if as := w.claim(4); len(as) != 1 {
 				t.Fatalf("on probation it got %d jobs at once", len(as))
 			} else if h := (entropy.Held{JobID: as[0].JobID, AssignmentID: as[0].AssignmentID}); w.ack(h) == nil {
-				w.complete(h, entropy.OutcomeSucceeded)
+				w.complete(h, jobs.OutcomeSucceeded)
 			}
 			l.pass(time.Second)
 			if got := info().Probation; got != 2-i {
@@ -233,8 +236,8 @@ func TestProbationOfAWorker(t *testing.T) {
 		if as := w.claim(4); len(as) != 3 {
 			t.Fatalf("trusted again it got %d jobs", len(as))
 		}
-		set(entropy.WorkerQuarantine)
-		set(entropy.WorkerResume)
+		set(jobs.WorkerQuarantine)
+		set(jobs.WorkerResume)
 		l.submit(entropy.JobSpec{})
 		l.pass(15 * time.Second) // assignments that the worker never ACKed are released
 		w.beat()
@@ -254,7 +257,7 @@ func TestGraceOfAContract(t *testing.T) {
 			worker string
 			grace  time.Duration
 			ok     bool
-		}{{entropy.DisconnectStop, 5 * time.Second, true}, {entropy.DisconnectStop, 6 * time.Second, false}, {"", time.Minute, true}} {
+		}{{jobs.DisconnectStop, 5 * time.Second, true}, {jobs.DisconnectStop, 6 * time.Second, false}, {"", time.Minute, true}} {
 			spec := entropy.JobSpec{Command: []string{"true"}, Grace: entropy.Duration(c.grace), Disconnect: entropy.Disconnect{Worker: c.worker}}
 			r, err := l.sys.Submit(context.Background(), []entropy.Submission{{Spec: spec}})
 			if err != nil || (r[0].Error == nil) != c.ok {

@@ -13,25 +13,28 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/checkpoints"
 	"github.com/entropy-fabric/entropy/actors/internal/content"
 	"github.com/entropy-fabric/entropy/actors/internal/disk"
+	apiactions "github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 )
 
 // Journal is the durable event log that the system runs on. Its methods are safe for concurrent use.
 type Journal interface {
 	// Append writes the changes atomically, and returns once they are durable.
-	Append(ctx context.Context, changes ...entropy.Change) (entropy.Position, error)
+	Append(ctx context.Context, changes ...core.Change) (entropy.Position, error)
 	// AppendThen is an asynchronous Append. It takes ownership of the change, and invokes the callback once with
 	// the outcome. The callback must not block.
-	AppendThen(change entropy.Change, then func(error))
+	AppendThen(change core.Change, then func(error))
 	// Tap registers f, called with every committed batch in commit order, before
 	// the appends of the batch return. F must not block.
-	Tap(f func(batch []entropy.Change))
+	Tap(f func(batch []core.Change))
 
 	Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error)
 	Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error)
 	Events(ctx context.Context, f entropy.EventFilter) (entropy.EventPage, error)
 	Counts(ctx context.Context) (map[entropy.State]int64, error)
-	Workers(ctx context.Context) ([]*entropy.Worker, error)
+	Workers(ctx context.Context) ([]*jobs.Worker, error)
 	// Retried returns, by queue, how many jobs count against the limit on concurrent retries.
 	Retried(ctx context.Context) (map[string]int, error)
 	// Waiting returns the number of unfinished jobs that are not on a worker, by tenant.
@@ -40,9 +43,9 @@ type Journal interface {
 	// If gpus is true, it selects only jobs that request GPUs.
 	EachPast(ctx context.Context, since time.Time, gpus bool, f func(*entropy.Job) error) error
 	// Document returns the state of an entity such as the policy, an array, a schedule or an action, or CodeNotFound.
-	Document(ctx context.Context, entity string) (entropy.Document, error)
+	Document(ctx context.Context, entity string) (core.Document, error)
 	// Documents calls f with every document of a kind, by ID.
-	Documents(ctx context.Context, kind string, f func(entropy.Document) error) error
+	Documents(ctx context.Context, kind string, f func(core.Document) error) error
 	// Actions lists actions with all their fields, newest first.
 	Actions(ctx context.Context, f entropy.ActionFilter) (entropy.ActionPage, error)
 	// Leases returns the assignments that hold a lease at a worker.
@@ -50,7 +53,7 @@ type Journal interface {
 	// LastClaim identifies a worker's newest claim (request for jobs), and returns the assignments that answered it.
 	LastClaim(ctx context.Context, w entropy.WorkerID) (incarnation, seq uint64, items []entropy.Held, err error)
 	// Operation returns the record of a completed operation, or nil.
-	Operation(ctx context.Context, principal, id string) (*entropy.OperationRecord, error)
+	Operation(ctx context.Context, principal, id string) (*core.OperationRecord, error)
 
 	// EachQueued calls f for every pending job. Only the fields that the scheduler
 	// needs are set: ID, EligibleAt, Excluded, and in Spec Priority, Require, Handler.
@@ -67,7 +70,7 @@ type Journal interface {
 	// States returns the state of each of the jobs that exist.
 	States(ctx context.Context, ids []entropy.JobID) (map[entropy.JobID]entropy.State, error)
 	// Members counts an array's members by state. It returns the zero tally if there are none.
-	Members(ctx context.Context, array entropy.JobID) (entropy.ArrayTally, error)
+	Members(ctx context.Context, array entropy.JobID) (jobs.ArrayTally, error)
 	// Dependents returns up to limit jobs whose Spec.After lists the given job or array, oldest first.
 	Dependents(ctx context.Context, id entropy.JobID, limit int) ([]entropy.JobID, error)
 	// EachBlocked calls f for every job that is waiting for its dependencies. The job's ID and Spec are set.
@@ -75,7 +78,7 @@ type Journal interface {
 	// EachOpenArray calls f for every array with unfinished members, and passes their count.
 	EachOpenArray(ctx context.Context, f func(id entropy.JobID, open int) error) error
 	// UnmadeArrays returns the arrays with members that have not been created yet, sorted by ID.
-	UnmadeArrays(ctx context.Context) ([]*entropy.Array, error)
+	UnmadeArrays(ctx context.Context) ([]*jobs.Array, error)
 
 	SaveLiveness(ctx context.Context, l Liveness) error
 	LoadLiveness(ctx context.Context) (Liveness, error)
@@ -92,7 +95,7 @@ type Liveness struct {
 	Listening time.Duration                      // total time for which the control plane could receive heartbeats
 	Heard     map[entropy.WorkerID]time.Duration // the value of Listening at each worker's last heartbeat
 	Seen      map[entropy.WorkerID]time.Time     // each worker's last heartbeat, by the wall clock
-	Away      []entropy.Absence                  // the control plane's downtimes, oldest first
+	Away      []jobs.Absence                     // the control plane's downtimes, oldest first
 	SavedAt   time.Time                          // wall clock time, set by LoadLiveness; zero if unknown
 
 	// Extended holds the leases that were extended to outlast a restart. Each counts as renewed at the given value of
@@ -134,7 +137,7 @@ type Config struct {
 	// User returns the current role and tenant of a recorded principal such as "person:alice", or the zero value
 	// if it is not a user. It reports false for a removed user or a revoked token. It must not block. Nil means
 	// that owners keep the permissions with which they created their jobs and schedules.
-	User func(principal string) (entropy.Principal, bool)
+	User func(principal string) (core.Principal, bool)
 	// UsersAdded returns when each user with the given name was added, oldest first, including removed users. It must
 	// not block. Nil means that names are never reused.
 	UsersAdded func(name string) []time.Time
@@ -149,22 +152,22 @@ type Config struct {
 	CheckNotify func(ctx context.Context, spec *entropy.JobSpec) error
 	// Waits returns a human-readable note on which executor an action's order will wait for, or "" if no note is
 	// needed. The action's actor calls it. It may be nil.
-	Waits func(a *entropy.Action) string
+	Waits func(a *apiactions.Action) string
 	// MayAsk returns an error if a principal may not request a command. Nil allows all requests.
-	MayAsk func(who entropy.Principal, command string) error
+	MayAsk func(who core.Principal, command string) error
 	// CheckArgs returns an error if no executor accepts an action's arguments and target. Nil means that they
 	// are not checked.
-	CheckArgs func(ctx context.Context, spec *entropy.ActionSpec, target string) error
+	CheckArgs func(ctx context.Context, spec *apiactions.ActionSpec, target string) error
 	// ResolveSend returns the scope of the caller's idempotency keys and the actor's tenant, if an action is the built-in
 	// send_actor, and otherwise two empty strings. It returns the scope also with an error. It may be nil.
-	ResolveSend func(ctx context.Context, spec *entropy.ActionSpec, target string) (requester, tenant string, err error)
+	ResolveSend func(ctx context.Context, spec *apiactions.ActionSpec, target string) (requester, tenant string, err error)
 
 	// MayExecute reports whether an executor, identified by the name of its credential, may report on actions of
 	// a command. It must not block. Nil allows all reports.
 	MayExecute func(executor, command string) bool
 	// Attending returns the number of executors that are polling for orders and could take this action, and all
 	// commands that have an executor. It may be nil.
-	Attending func(ctx context.Context, a *entropy.Action) (free int, commands []string, err error)
+	Attending func(ctx context.Context, a *apiactions.Action) (free int, commands []string, err error)
 
 	// MaxActions limits the number of unfinished actions. Further requests fail with CodeOverloaded, which applies
 	// backpressure to their source. 0 means 100,000.
@@ -201,7 +204,7 @@ type Config struct {
 	// result must reflect every commit so far. The function must not block. If it is nil, there are no brakes.
 	Brakes func() *brake.Set
 	// Resumed is called after a worker or its GPU was resumed, even if that recorded nothing. It may be nil.
-	Resumed func(w entropy.WorkerID, gpu *entropy.Device) // gpu is nil for the whole worker
+	Resumed func(w entropy.WorkerID, gpu *jobs.Device) // gpu is nil for the whole worker
 	// Deaf reports whether the control plane is temporarily not answering workers. Their silence does not count against
 	// their leases meanwhile. The function must return quickly. A nil function counts as false.
 	Deaf func() bool

@@ -12,9 +12,11 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/dirwait"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-var _ entropy.BatchService = (*System)(nil)
+var _ jobs.BatchService = (*System)(nil)
 
 const (
 	// probeTimeout is how long workers have to report whether they can see a directory. Once enough workers for the job
@@ -22,14 +24,14 @@ const (
 	probeTimeout = 5 * time.Second
 	probeGrace   = 250 * time.Millisecond
 	// maxProbed bounds the workers that one probe asks. Any worker checks again before it runs the job.
-	maxProbed = entropy.MaxMembers
+	maxProbed = jobs.MaxMembers
 )
 
-// ProbeDirectory implements entropy.BatchService.
-func (s *System) ProbeDirectory(ctx context.Context, p entropy.DirectoryProbe) (entropy.DirectoryReport, error) {
-	report := entropy.DirectoryReport{Workers: []entropy.DirectoryAccess{}, NoRequeue: s.policy.Load().NoRequeue, Lasting: true, Here: true}
-	if len(p.Needs) > entropy.MaxAlternatives {
-		return report, entropy.Errorf(entropy.CodeInvalid, "needs has %d alternatives, at most %d are allowed", len(p.Needs), entropy.MaxAlternatives)
+// ProbeDirectory implements jobs.BatchService.
+func (s *System) ProbeDirectory(ctx context.Context, p jobs.DirectoryProbe) (jobs.DirectoryReport, error) {
+	report := jobs.DirectoryReport{Workers: []jobs.DirectoryAccess{}, NoRequeue: s.policy.Load().NoRequeue, Lasting: true, Here: true}
+	if len(p.Needs) > jobs.MaxAlternatives {
+		return report, entropy.Errorf(entropy.CodeInvalid, "needs has %d alternatives, at most %d are allowed", len(p.Needs), jobs.MaxAlternatives)
 	}
 	workers := s.toProbe(&p)
 	report.Outdated = slices.DeleteFunc(slices.Sorted(slices.Values(workers)), func(w entropy.WorkerID) bool { return !s.outdatedForBatch(w) })
@@ -44,14 +46,14 @@ func (s *System) ProbeDirectory(ctx context.Context, p entropy.DirectoryProbe) (
 	if err != nil {
 		return report, err
 	}
-	question := &entropy.DirectoryProbe{Dir: p.Dir, Submitter: r.Owner()}
+	question := &jobs.DirectoryProbe{Dir: p.Dir, Submitter: r.Owner()}
 	if slices.ContainsFunc(workers, s.needsAccounts) {
-		job := entropy.Assignment{Submitter: r.Owner(), Spec: entropy.JobSpec{Tenant: entropy.PrincipalFrom(ctx).Within()}}
-		question.Account = s.accounts.Fill(ctx, []entropy.Assignment{job})[0].Account
+		job := jobs.Assignment{Submitter: r.Owner(), Spec: entropy.JobSpec{Tenant: core.PrincipalFrom(ctx).Within()}}
+		question.Account = s.accounts.Fill(ctx, []jobs.Assignment{job})[0].Account
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	answers := make(chan *entropy.DirectoryAccess, len(workers))
+	answers := make(chan *jobs.DirectoryAccess, len(workers))
 	for _, w := range workers {
 		go func() { answers <- s.probe(ctx, w, question) }()
 	}
@@ -68,12 +70,12 @@ func (s *System) ProbeDirectory(ctx context.Context, p entropy.DirectoryProbe) (
 			}
 		}
 	}
-	slices.SortFunc(report.Workers, func(a, b entropy.DirectoryAccess) int { return cmp.Compare(a.Worker, b.Worker) })
+	slices.SortFunc(report.Workers, func(a, b jobs.DirectoryAccess) int { return cmp.Compare(a.Worker, b.Worker) })
 	return report, nil
 }
 
 // toProbe returns the workers that could take the job now, in random order.
-func (s *System) toProbe(p *entropy.DirectoryProbe) (list []entropy.WorkerID) {
+func (s *System) toProbe(p *jobs.DirectoryProbe) (list []entropy.WorkerID) {
 	spec := &entropy.JobSpec{AnyOf: p.Needs, Batch: new(entropy.Batch)}
 	for _, w := range s.registry.List() {
 		if w.Schedulable() && w.Offers(spec) && !slices.Contains(p.Exclude, w.ID) {
@@ -85,15 +87,15 @@ func (s *System) toProbe(p *entropy.DirectoryProbe) (list []entropy.WorkerID) {
 }
 
 // probe sends a directory probe to one worker. It returns nil if the worker did not answer.
-func (s *System) probe(ctx context.Context, w entropy.WorkerID, p *entropy.DirectoryProbe) *entropy.DirectoryAccess {
+func (s *System) probe(ctx context.Context, w entropy.WorkerID, p *jobs.DirectoryProbe) *jobs.DirectoryAccess {
 	s.scheduler.Tell(scheduler.Withdraw{Worker: w}) // wake a dormant worker by ending its long poll for jobs
-	conn, err := s.tunnels.Open(ctx, w, entropy.TunnelOrder{Probe: p})
+	conn, err := s.tunnels.Open(ctx, w, jobs.TunnelOrder{Probe: p})
 	if err != nil {
 		return nil
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	answer := &entropy.DirectoryAccess{Worker: w}
+	answer := &jobs.DirectoryAccess{Worker: w}
 	in := json.NewDecoder(io.LimitReader(conn, 1<<13))
 	if in.Decode(&answer.Problem) != nil {
 		return nil

@@ -10,12 +10,14 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
-func (l *lab) limit(tenant string, t entropy.TenantPolicy) {
+func (l *lab) limit(tenant string, t service.TenantPolicy) {
 	l.t.Helper()
 	t.Weight = 1
-	l.setPolicy(func(p *entropy.Policy) { p.Tenants = map[string]entropy.TenantPolicy{tenant: t} })
+	l.setPolicy(func(p *entropy.Policy) { p.Tenants = map[string]service.TenantPolicy{tenant: t} })
 }
 
 // offer submits jobs of a tenant in one call, and returns the first error.
@@ -32,7 +34,7 @@ func (l *lab) offer(subs ...entropy.Submission) error {
 	return err
 }
 
-func (l *lab) use(tenant string) entropy.TenantUse {
+func (l *lab) use(tenant string) service.TenantUse {
 	l.t.Helper()
 	all, err := l.sys.Tenants(context.Background())
 	if err != nil {
@@ -43,7 +45,7 @@ func (l *lab) use(tenant string) entropy.TenantUse {
 			return t.Use
 		}
 	}
-	return entropy.TenantUse{}
+	return service.TenantUse{}
 }
 
 func ofAnn(id string) entropy.Submission {
@@ -54,7 +56,7 @@ func ofAnn(id string) entropy.Submission {
 // submission gets the original reply.
 func TestMaxQueued(t *testing.T) {
 	inLab(t, func(l *lab) {
-		l.limit("ann", entropy.TenantPolicy{MaxQueued: 3})
+		l.limit("ann", service.TenantPolicy{MaxQueued: 3})
 		for _, id := range []string{"a", "b"} {
 			if err := l.offer(ofAnn(id)); err != nil {
 				t.Fatal(err)
@@ -84,7 +86,7 @@ func TestMaxQueued(t *testing.T) {
 		if err := l.offer(ofAnn("e")); err != nil {
 			t.Errorf("after one has begun: %v", err)
 		}
-		w.complete(h, entropy.OutcomeSucceeded)
+		w.complete(h, jobs.OutcomeSucceeded)
 		_, err := l.sys.Retry(context.Background(), h.JobID, entropy.Operation{})
 		full(err, "3 queued jobs")
 		if _, err := l.sys.Cancel(context.Background(), "e", entropy.Operation{}); err != nil {
@@ -99,7 +101,7 @@ func TestMaxQueued(t *testing.T) {
 // proves J-8: concurrent submissions together do not exceed the limit.
 func TestMaxQueuedAtOnce(t *testing.T) {
 	inLab(t, func(l *lab) {
-		l.limit("ann", entropy.TenantPolicy{MaxQueued: 10})
+		l.limit("ann", service.TenantPolicy{MaxQueued: 10})
 		var taken atomic.Int64
 		var clients sync.WaitGroup
 		for i := range 50 {
@@ -129,18 +131,18 @@ func TestMaxQueuedAtOnce(t *testing.T) {
 // proves J-8: GPU hours used before a restart still count after it.
 func TestGPUHoursSurvive(t *testing.T) {
 	inLab(t, func(l *lab) {
-		l.limit("ann", entropy.TenantPolicy{GPUHours: entropy.Unit})
-		gpu := entropy.JobSpec{Tenant: "ann", Resources: entropy.Resources{entropy.ResourceGPU: 2 * entropy.Unit}}
+		l.limit("ann", service.TenantPolicy{GPUHours: entropy.Unit})
+		gpu := entropy.JobSpec{Tenant: "ann", Resources: entropy.Resources{jobs.ResourceGPU: 2 * entropy.Unit}}
 		first, second := l.submit(gpu), l.submit(gpu)
 		w := l.worker("w1")
-		w.reg.Resources = entropy.Resources{entropy.ResourceGPU: 2 * entropy.Unit}
+		w.reg.Resources = entropy.Resources{jobs.ResourceGPU: 2 * entropy.Unit}
 		w.register()
 		h := w.run()
 		if h.JobID != first {
 			t.Fatalf("%+v", h)
 		}
 		l.stay(31*time.Minute, w)
-		w.complete(h, entropy.OutcomeSucceeded)
+		w.complete(h, jobs.OutcomeSucceeded)
 		for range 2 {
 			if as := w.claim(1); len(as) != 0 {
 				t.Fatalf("without hours left it got %+v", as)
@@ -153,7 +155,7 @@ func TestGPUHoursSurvive(t *testing.T) {
 			w.register()
 		}
 		l.sys.Close() // virtual time passes faster without tickers
-		l.pass(time.Until(entropy.WeekOf(time.Now()).AddDate(0, 0, 7)))
+		l.pass(time.Until(service.WeekOf(time.Now()).AddDate(0, 0, 7)))
 		l.crash()
 		w.register()
 		if h := w.run(); h.JobID != second {
@@ -172,13 +174,13 @@ func TestMaxStorage(t *testing.T) {
 				t.Fatal(err)
 			}
 			h := w.run()
-			if _, err := l.sys.AppendLog(w.ctx, entropy.LogUpload{JobID: h.JobID, AssignmentID: h.AssignmentID, Stream: "stdout"}, make([]byte, output)); err != nil {
+			if _, err := l.sys.AppendLog(w.ctx, jobs.LogUpload{JobID: h.JobID, AssignmentID: h.AssignmentID, Stream: "stdout"}, make([]byte, output)); err != nil {
 				t.Fatal(err)
 			}
-			w.complete(h, entropy.OutcomeSucceeded)
+			w.complete(h, jobs.OutcomeSucceeded)
 		}
 		run("before", 600)
-		l.limit("ann", entropy.TenantPolicy{MaxStorage: 1000 * entropy.Unit})
+		l.limit("ann", service.TenantPolicy{MaxStorage: 1000 * entropy.Unit})
 		run("more", 300)
 		if u := l.use("ann"); u.Storage == nil || *u.Storage != 900*entropy.Unit {
 			t.Fatalf("it has %+v", u)

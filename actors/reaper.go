@@ -11,6 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
@@ -92,7 +94,7 @@ func (s *System) wakeParent(j *entropy.Job) error {
 	defer stop()
 	seq, err := s.ends.Waking(ctx, j, *j.Actor.WakeAfter)
 	if seq != 0 {
-		_, err = s.jobs.Command(ctx, j.ID, &job.Command{Cmd: entropy.Wake{ChildEnded: seq}})
+		_, err = s.jobs.Command(ctx, j.ID, &job.Command{Cmd: jobs.Wake{ChildEnded: seq}})
 	}
 	return err
 }
@@ -109,7 +111,7 @@ func (s *System) checkActor(id entropy.JobID) error {
 	if err != nil || !actor.EndsDescendants() {
 		return err
 	}
-	cancel := entropy.Cancel{Message: fmt.Sprintf("its ancestor %s was canceled", id), Principal: entropy.Entity(entropy.KindJob, string(id))}
+	cancel := jobs.Cancel{Message: fmt.Sprintf("its ancestor %s was canceled", id), Principal: core.Entity(entropy.KindJob, string(id))}
 	if actor.State == entropy.Failed {
 		cancel.Message = fmt.Sprintf("its ancestor %s failed", id)
 	}
@@ -121,7 +123,7 @@ func (s *System) checkActor(id entropy.JobID) error {
 	return nil
 }
 
-func (s *System) cancelAll(ids []entropy.JobID, cancel entropy.Cancel) (failed error) {
+func (s *System) cancelAll(ids []entropy.JobID, cancel jobs.Cancel) (failed error) {
 	ctx, stop := context.WithTimeout(context.Background(), replyTimeout)
 	defer stop()
 	questions := make([]es.Question, len(ids))

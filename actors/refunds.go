@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // refunds holds the recently lost attempts that may still turn out to be part of a wider outage. Such a loss is
@@ -27,7 +28,7 @@ type recentLoss struct {
 // outage returns the workers that went down recently. A worker counts as down after 3/5 of a lease TTL without a
 // heartbeat. A full TTL would miss workers that lost power together, because their last heartbeats can be up to one
 // interval apart.
-func (s *System) outage() *entropy.Outage {
+func (s *System) outage() *jobs.Outage {
 	return s.registry.Down(s.listening.Now(), s.cfg.LeaseTTL*3/5, s.cfg.Now())
 }
 
@@ -56,12 +57,12 @@ func (s *System) refundOutage() {
 		return
 	}
 	now := s.listening.Now()
-	r.losses = slices.DeleteFunc(r.losses, func(l recentLoss) bool { return now-l.at > entropy.OutageWindow })
+	r.losses = slices.DeleteFunc(r.losses, func(l recentLoss) bool { return now-l.at > jobs.OutageWindow })
 	o := s.outage()
 	for i := range r.losses {
 		if l := &r.losses[i]; len(o.Down) > l.tried {
 			l.tried = len(o.Down)
-			s.jobs.Tell(string(l.job), &job.Command{Cmd: entropy.Refund{AssignmentID: l.assignment, Outage: o}})
+			s.jobs.Tell(string(l.job), &job.Command{Cmd: jobs.Refund{AssignmentID: l.assignment, Outage: o}})
 		}
 	}
 }

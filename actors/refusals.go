@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
@@ -38,7 +39,7 @@ func (r *refusals) changed(before, j *entropy.Job) {
 	case a == nil, j.ActorHeld(), reasons.OnlyWaits(a.Message):
 	case a.End == "", a.End == entropy.EndSucceeded:
 		delete(r.workers, a.WorkerID)
-	case a.End == entropy.EndReleased && a.Message != "" && len(a.Members) == 0 && !j.State.Terminal() && !j.Excludes(a.WorkerID):
+	case a.End == jobs.EndReleased && a.Message != "" && len(a.Members) == 0 && !j.State.Terminal() && !j.Excludes(a.WorkerID):
 		if r.workers == nil {
 			r.workers = make(map[entropy.WorkerID]refusal)
 		}

@@ -8,13 +8,16 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // excludesRemoval calls do, and fails the test unless it appends a change of the given kind while pruning is locked out.
 func (l *lab) excludesRemoval(kind string, do func()) {
 	l.t.Helper()
 	lock, excluded := l.sys.RemovalLock().(*sync.RWMutex), false
-	l.journal.set(func(ch entropy.Change) error {
+	l.journal.set(func(ch core.Change) error {
 		if k, _ := entropy.SplitEntity(ch.Entity); k != kind {
 			return nil
 		}
@@ -34,7 +37,7 @@ func (l *lab) excludesRemoval(kind string, do func()) {
 func TestPinAndRemovalExcludeEachOther(t *testing.T) {
 	inLab(t, func(l *lab) {
 		id := l.submit(entropy.JobSpec{})
-		l.excludesRemoval(entropy.KindPolicy, func() {
+		l.excludesRemoval(service.KindPolicy, func() {
 			l.setPolicy(func(p *entropy.Policy) { p.Retention.Pinned = []entropy.JobID{id} })
 		})
 		p, err := l.sys.Policy(l.t.Context())
@@ -68,7 +71,7 @@ func TestPinKeepsCheckpoint(t *testing.T) {
 			h := w.run()
 			w.held = nil
 			w.save(h, 1, "state")
-			w.complete(h, entropy.OutcomeFailed)
+			w.complete(h, jobs.OutcomeFailed)
 		}
 		for _, pinned := range [][]entropy.JobID{{"job", "array"}, {"array"}, nil} {
 			l.setPolicy(func(p *entropy.Policy) { p.Retention.Pinned = pinned })
@@ -95,7 +98,7 @@ func TestDependencyOnPartlyPrunedArray(t *testing.T) {
 			synctest.Wait()
 			h := w.run()
 			w.held = nil
-			w.complete(h, entropy.OutcomeSucceeded)
+			w.complete(h, jobs.OutcomeSucceeded)
 		}
 		l.want("ran", entropy.Succeeded)
 		l.journal.prunedMembers.Store(1)
@@ -123,7 +126,7 @@ func TestRetryAfterDependencyIDIsReused(t *testing.T) {
 			synctest.Wait()
 			h := w.run()
 			w.held = nil
-			w.complete(h, entropy.OutcomeSucceeded)
+			w.complete(h, jobs.OutcomeSucceeded)
 		}
 		if _, err := l.sys.Cancel(ctx, "held", entropy.Operation{}); err != nil {
 			t.Fatal(err)
@@ -142,7 +145,7 @@ func TestRetryAfterDependencyIDIsReused(t *testing.T) {
 }
 
 // Members leaves out as many succeeded members as prunedMembers says.
-func (m *memory) Members(ctx context.Context, array entropy.JobID) (entropy.ArrayTally, error) {
+func (m *memory) Members(ctx context.Context, array entropy.JobID) (jobs.ArrayTally, error) {
 	t, err := m.Queries.Members(ctx, array)
 	if n := m.prunedMembers.Load(); n > 0 && err == nil {
 		t.States[entropy.Succeeded] -= n
@@ -160,7 +163,7 @@ func TestSweepTakesRemovalLock(t *testing.T) {
 		h := w.run()
 		w.held = nil
 		w.save(h, 1, "state")
-		w.complete(h, entropy.OutcomeFailed)
+		w.complete(h, jobs.OutcomeFailed)
 		lock, excluded := l.sys.RemovalLock().(*sync.RWMutex), false
 		synctest.Wait()
 		l.parts.onPrune = func() {

@@ -5,13 +5,14 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func TestResultsStayInTheirTenant(t *testing.T) {
 	for tenant, want := range map[string]entropy.Code{"alice": "", "bob": entropy.CodeInvalid} {
 		inLab(t, func(l *lab) {
 			w := l.worker("w")
-			w.reg.Labels = map[string]string{entropy.LabelTrees: "yes"}
+			w.reg.Labels = map[string]string{jobs.LabelTrees: "yes"}
 			w.register()
 			source := l.submit(entropy.JobSpec{Tenant: "alice"})
 			w.end(0)
@@ -25,7 +26,7 @@ func TestResultsStayInTheirTenant(t *testing.T) {
 func TestTooManyMembersToFollowARetry(t *testing.T) {
 	inLab(t, func(l *lab) {
 		ctx := context.Background()
-		l.all(entropy.Submission{ID: "sweep", Spec: once(), Array: &entropy.ArraySpec{Last: entropy.MaxAfter}})
+		l.all(entropy.Submission{ID: "sweep", Spec: once(), Array: &entropy.ArraySpec{Last: jobs.MaxAfter}})
 		l.cancel("sweep.0")
 		_, err := l.sys.Retry(ctx, "sweep.0", entropy.Operation{})
 		l.wantCode(err, "")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func TestResumeContinuesAnActor(t *testing.T) {
@@ -16,7 +17,7 @@ func TestResumeContinuesAnActor(t *testing.T) {
 		old := l.submit(entropy.JobSpec{Actor: true, Retry: entropy.RetryPolicy{MaxAttempts: 1}})
 		h := w.run()
 		timer := func(body string) {
-			_, err := l.sys.Send(tokenOf(h), old, entropy.Outgoing{Body: json.RawMessage(body), Delay: entropy.Duration(time.Hour)})
+			_, err := l.sys.Send(tokenOf(h), old, jobs.Outgoing{Body: json.RawMessage(body), Delay: entropy.Duration(time.Hour)})
 			l.wantCode(err, "")
 		}
 		for i := 1; i <= 300; i++ {
@@ -26,8 +27,8 @@ func TestResumeContinuesAnActor(t *testing.T) {
 		timer(`"saved"`)
 		l.wantCode(l.saveState(h, 2, false), "")
 		timer(`"repeated"`)
-		l.wantCode(l.sys.Reply(tokenOf(h), old, 4, entropy.MailReply{Reject: "bad"}), "")
-		w.complete(h, entropy.OutcomeFailed)
+		l.wantCode(l.sys.Reply(tokenOf(h), old, 4, jobs.MailReply{Reject: "bad"}), "")
+		w.complete(h, jobs.OutcomeFailed)
 
 		resume := func(id entropy.JobID) entropy.JobID {
 			reply, err := l.sys.Bulk(ctx, entropy.BulkRequest{Verb: entropy.VerbRetry, Resume: true, IDs: []entropy.JobID{id}})
@@ -38,14 +39,14 @@ func TestResumeContinuesAnActor(t *testing.T) {
 		}
 		old, h = resume(old), w.run() // the first retry fails before it saves
 		timer(`"repeated"`)
-		w.complete(h, entropy.OutcomeFailed)
+		w.complete(h, jobs.OutcomeFailed)
 		next := resume(old)
 		l.crash()
 		v, err := l.sys.InspectActor(ctx, next)
 		if err != nil || v.State == nil || v.Waiting != 297 || len(v.Timers) != 1 || string(v.Timers[0].Body) != `"saved"` {
 			t.Errorf("the new actor has %+v, %v", v, err)
 		}
-		page, err := l.sys.Receive(ctx, entropy.MailQuery{JobID: next, Limit: 2})
+		page, err := l.sys.Receive(ctx, jobs.MailQuery{JobID: next, Limit: 2})
 		if m := page.Messages; err != nil || len(m) != 2 || m[0].Number != 3 || m[1].Number != 5 || string(m[1].Body) != "5" {
 			t.Errorf("it receives %+v, %v", m, err)
 		}

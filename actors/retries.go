@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // retries limits the number of concurrent retries, so that an outage does not cause a retry storm (J-7). A job is
@@ -198,7 +199,7 @@ func (r *retries) setPolicy(p *entropy.Policy) {
 // retryLevels limits concurrent retries separately for each depth in a job tree; ordinary jobs have depth 0. A shared
 // limit could deadlock: a queued retry holds the last retry slot and waits for an actor job to free its worker, while
 // that actor waits for a child that needs a retry slot.
-type retryLevels [entropy.MaxDepth + 1]*retries
+type retryLevels [jobs.MaxDepth + 1]*retries
 
 func newRetryLevels(wake func(entropy.JobID)) (l retryLevels) {
 	for i := range l {
@@ -208,7 +209,7 @@ func newRetryLevels(wake func(entropy.JobID)) (l retryLevels) {
 }
 
 func (l *retryLevels) of(j *entropy.Job) *retries {
-	return l[min(len(j.Ancestors()), entropy.MaxDepth)]
+	return l[min(len(j.Ancestors()), jobs.MaxDepth)]
 }
 
 // RetrySlot asks for a slot at the job's depth.

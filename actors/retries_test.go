@@ -7,13 +7,15 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // retrying returns a job in the Retrying state whose backoff is over.
 func retrying(id, queue string) *entropy.Job {
 	return &entropy.Job{ID: entropy.JobID(id), State: entropy.Retrying, Spec: entropy.JobSpec{Queue: queue},
-		Attempts: []entropy.Attempt{{Number: 1, AssignmentID: "a", End: entropy.EndFailed}}}
+		Attempts: []entropy.Attempt{{Number: 1, AssignmentID: "a", End: jobs.EndFailed}}}
 }
 
 func in(j *entropy.Job, s entropy.State) *entropy.Job {
@@ -27,7 +29,7 @@ func in(j *entropy.Job, s entropy.State) *entropy.Job {
 func TestRetryLimits(t *testing.T) {
 	var woken []entropy.JobID
 	r := newRetries(func(id entropy.JobID) { woken = append(woken, id) })
-	r.setPolicy(&entropy.Policy{MaxRetrying: 3, Queues: map[string]entropy.QueuePolicy{"slow": {MaxRetrying: 1}}})
+	r.setPolicy(&entropy.Policy{MaxRetrying: 3, Queues: map[string]service.QueuePolicy{"slow": {MaxRetrying: 1}}})
 	s1, s2, q1, q2, q3 := retrying("s1", "slow"), retrying("s2", "slow"), retrying("q1", ""), retrying("q2", ""), retrying("q3", "")
 	for _, c := range []struct {
 		j    *entropy.Job
@@ -72,7 +74,7 @@ func TestRetryLimitsOverHistories(t *testing.T) {
 		var r *retries
 		var wake func(entropy.JobID)
 		r = newRetries(func(id entropy.JobID) { wake(id) })
-		r.setPolicy(&entropy.Policy{MaxRetrying: limit, Queues: map[string]entropy.QueuePolicy{"a": {MaxRetrying: 1 + rng.IntN(2)}}})
+		r.setPolicy(&entropy.Policy{MaxRetrying: limit, Queues: map[string]service.QueuePolicy{"a": {MaxRetrying: 1 + rng.IntN(2)}}})
 		move := func(j *entropy.Job, s entropy.State) {
 			after := in(j, s)
 			jobs[j.ID] = after

@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 )
 
@@ -20,13 +21,13 @@ func (s *System) retryFailed(ctx context.Context, r *entropy.BulkRequest) (reply
 	if err != nil {
 		return reply, err
 	}
-	c.cautious, c.skipped, reply.Items = true, make(map[entropy.JobID]bool), []entropy.BulkItem{}
+	c.cautious, c.skipped, reply.Items = true, make(map[entropy.JobID]bool), []jobs.BulkItem{}
 	var singles []entropy.JobID
 	members := make(map[entropy.JobID][]jobdir.Member) // by original array
 	for _, n := range slices.Compact(slices.Sorted(slices.Values(r.Failed))) {
 		switch j, err := c.failedJob(ctx, r.Filter, n); {
 		case err != nil:
-			reply.Items = append(reply.Items, entropy.BulkItem{ID: entropy.JobID(strconv.FormatUint(n, 10)), Error: entropy.AsError(err)})
+			reply.Items = append(reply.Items, jobs.BulkItem{ID: entropy.JobID(strconv.FormatUint(n, 10)), Error: entropy.AsError(err)})
 		case j == nil:
 		case c.runs.Known(j)[0].Spec.Array == nil:
 			singles = append(singles, j.ID)
@@ -38,7 +39,7 @@ func (s *System) retryFailed(ctx context.Context, r *entropy.BulkRequest) (reply
 	}
 	for _, id := range slices.Sorted(maps.Keys(members)) {
 		if err := c.addSomeMembers(ctx, id, members[id]); err != nil {
-			reply.Items = append(reply.Items, entropy.BulkItem{ID: id, Error: entropy.AsError(err)})
+			reply.Items = append(reply.Items, jobs.BulkItem{ID: id, Error: entropy.AsError(err)})
 		}
 	}
 	if len(singles)+len(c.units) == 0 {
@@ -48,7 +49,7 @@ func (s *System) retryFailed(ctx context.Context, r *entropy.BulkRequest) (reply
 		return entropy.BulkReply{}, err
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.skipped)) {
-		reply.Items = append(reply.Items, entropy.BulkItem{ID: id, Error: entropy.Errorf(entropy.CodeConflict,
+		reply.Items = append(reply.Items, jobs.BulkItem{ID: id, Error: entropy.Errorf(entropy.CodeConflict,
 			"another user's dependent stays failed, because its owner may have replaced it; if it is still needed, run: entropy retry --dependents %s", id)})
 	}
 	if !r.DryRun {
@@ -77,7 +78,7 @@ func (c *cloning) failedJob(ctx context.Context, f entropy.JobFilter, number uin
 	if runs, err := c.runs.Runs(ctx, j); err != nil || reruns.Current(runs).ID != j.ID {
 		return nil, err
 	}
-	if len(j.Spec.Labels) >= entropy.MaxLabels { // no room for the label that links a retry to its original
+	if len(j.Spec.Labels) >= jobs.MaxLabels { // no room for the label that links a retry to its original
 		return nil, entropy.Errorf(entropy.CodeConflict, "job %d has too many labels to track its retries; if it has none, run: entropy retry %s", number, j.ID)
 	}
 	return j, nil

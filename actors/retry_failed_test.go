@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // tick is long enough to resolve dependencies and give jobs distinct timestamps, but too short for a lease to expire.
@@ -26,9 +28,9 @@ func (l *lab) failedNumbers() (numbers []uint64) {
 }
 
 // recover retries all jobs that have run and failed, and returns the items of the reply.
-func (l *lab) recover() []entropy.BulkItem { return l.retryFailed(l.t.Context(), l.failedNumbers()...) }
+func (l *lab) recover() []jobs.BulkItem { return l.retryFailed(l.t.Context(), l.failedNumbers()...) }
 
-func (l *lab) retryFailed(ctx context.Context, numbers ...uint64) []entropy.BulkItem {
+func (l *lab) retryFailed(ctx context.Context, numbers ...uint64) []jobs.BulkItem {
 	l.t.Helper()
 	if l.pass(tick); len(numbers) == 0 {
 		return nil
@@ -39,7 +41,7 @@ func (l *lab) retryFailed(ctx context.Context, numbers ...uint64) []entropy.Bulk
 	return reply.Items
 }
 
-func (l *lab) wantRecovered(n int) []entropy.BulkItem {
+func (l *lab) wantRecovered(n int) []jobs.BulkItem {
 	l.t.Helper()
 	items := l.recover()
 	for _, it := range items {
@@ -176,9 +178,9 @@ func TestADependentOfSeveralRetriesRunsOnce(t *testing.T) {
 func TestAMultiNodeJobBlamesTheMemberThatFailed(t *testing.T) {
 	inLab(t, func(l *lab) {
 		id, nodes := l.running(2)
-		nodes[1].complete(nodes[1].held[0], entropy.OutcomeFailed)
+		nodes[1].complete(nodes[1].held[0], jobs.OutcomeFailed)
 		l.pass(time.Second)
-		nodes[0].complete(nodes[0].held[0], entropy.OutcomeFailed)
+		nodes[0].complete(nodes[0].held[0], jobs.OutcomeFailed)
 		if got := l.job(id).FailedOn(); len(got) != 1 || string(got[0]) != nodes[1].reg.Hostname {
 			t.Errorf("it failed on %v, want %s", got, nodes[1].reg.Hostname)
 		}
@@ -225,7 +227,7 @@ func TestAClonedDependentRunsOnce(t *testing.T) {
 		l.wantCode(err, "")
 		l.all(entropy.Submission{ID: "clone", Spec: once(retry.ID)})
 		w.end(1)
-		if items := l.wantRecovered(3); slices.ContainsFunc(items, func(it entropy.BulkItem) bool { return it.ID == "publish" }) {
+		if items := l.wantRecovered(3); slices.ContainsFunc(items, func(it jobs.BulkItem) bool { return it.ID == "publish" }) {
 			t.Errorf("retried %v", items)
 		}
 	})
@@ -267,7 +269,7 @@ func TestRetryFailedRunsOnlyTheListedJobsAndOnlyOnce(t *testing.T) {
 func TestRetryFailedLeavesAnotherUsersDependentFailed(t *testing.T) {
 	for _, array := range []*entropy.ArraySpec{nil, {}} {
 		inLab(t, func(l *lab) {
-			w, admin := l.worker("w"), entropy.WithPrincipal(l.t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "other"})
+			w, admin := l.worker("w"), core.WithPrincipal(l.t.Context(), core.Principal{Role: core.RoleAdmin, Name: "other"})
 			l.all(entropy.Submission{ID: "prep", Spec: once(), Array: array}, entropy.Submission{ID: "publish", Spec: once("prep"), Array: array})
 			w.end(1)
 			items := l.retryFailed(admin, l.failedNumbers()...)

@@ -13,6 +13,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/content"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/files/floor"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
@@ -117,15 +120,15 @@ func (s *System) noteOutput(ctx context.Context, h entropy.Held, p content.Piece
 		return
 	}
 	j, err := s.jobs.Find(ctx, h.JobID)
-	w, known := s.registry.Info(entropy.WorkerID(entropy.PrincipalFrom(ctx).Name))
+	w, known := s.registry.Info(entropy.WorkerID(core.PrincipalFrom(ctx).Name))
 	if err != nil || !known {
 		return
 	}
-	follows := slices.ContainsFunc(j.Deliveries(), func(d entropy.FileDelivery) bool { return d.AssignmentID == h.AssignmentID })
+	follows := slices.ContainsFunc(j.Deliveries(), func(d jobs.FileDelivery) bool { return d.AssignmentID == h.AssignmentID })
 	if j.State.Terminal() && !follows {
 		return
 	}
-	ended := h.Spooled || s.registry.Told(w.ID, h.AssignmentID).Phase == entropy.PhaseSent
+	ended := h.Spooled || s.registry.Told(w.ID, h.AssignmentID).Phase == jobs.PhaseSent
 	wait := roomWait{job: j.ID, name: shipped.Name(j), tenant: j.TenantName(), worker: w.ID, ended: ended, logged: h.Spooled, follows: follows,
 		why: entropy.AsError(outcome).Message, at: time.Now(), output: p}
 	if j.Spec.Array != nil {
@@ -136,7 +139,7 @@ func (s *System) noteOutput(ctx context.Context, h entropy.Held, p content.Piece
 		return
 	}
 	if !j.Holds(h.AssignmentID) || j.Granted() {
-		cmd := entropy.Reattach{AssignmentID: h.AssignmentID, WorkerID: w.ID, Incarnation: w.Incarnation, TTL: s.cfg.LeaseTTL}
+		cmd := jobs.Reattach{AssignmentID: h.AssignmentID, WorkerID: w.ID, Incarnation: w.Incarnation, TTL: s.cfg.LeaseTTL}
 		_, _ = s.jobs.Command(ctx, j.ID, &job.Command{Cmd: cmd}) // the next offer tries again
 	}
 	s.scheduler.Tell(scheduler.Park{Worker: w.ID, Attempt: h})
@@ -168,7 +171,7 @@ func (s *System) explainRoom(j *entropy.Job, x *entropy.Explanation) {
 		case j.Lease == nil:
 		case w.ended:
 			x.Summary = fmt.Sprintf("its program has exited, and its result waits on worker %s: %s", w.worker, w.why)
-			cause := entropy.Hurdle{Code: floor.Hurdle, Text: x.Summary}
+			cause := jobs.Hurdle{Code: floor.Hurdle, Text: x.Summary}
 			if !reasons.DiskTooSmall.In(w.why) {
 				cause.Fix = "entropy files usage"
 			}
@@ -203,8 +206,8 @@ func (s *System) explainDependencyRoom(j *entropy.Job, x *entropy.Explanation) {
 }
 
 // roomAlarms returns an alarm if files of jobs that the caller may see wait for disk space.
-func (s *System) roomAlarms(ctx context.Context) []entropy.Alarm {
-	tenant := entropy.PrincipalFrom(ctx).Within()
+func (s *System) roomAlarms(ctx context.Context) []service.Alarm {
+	tenant := core.PrincipalFrom(ctx).Within()
 	why := make(map[string]string)
 	for _, w := range s.roomWaits.list() {
 		if tenant == "" || w.tenant == tenant {
@@ -215,7 +218,7 @@ func (s *System) roomAlarms(ctx context.Context) []entropy.Alarm {
 		return nil
 	}
 	ids := slices.Sorted(maps.Keys(why))
-	return []entropy.Alarm{{Kind: alarms.ResultsWaiting, Hint: floor.AdviceFor(why[ids[0]]),
+	return []service.Alarm{{Kind: alarms.ResultsWaiting, Hint: floor.AdviceFor(why[ids[0]]),
 		Text: fmt.Sprintf("the files of %s wait on the workers (%s): %s", human.Count(len(ids), "job"), human.Some(ids, 5), why[ids[0]])}}
 }
 
@@ -225,8 +228,8 @@ func (s *System) messageRoom(ctx context.Context, n int) error {
 	if n <= floor.Tiny || s.cfg.Checkpoints == nil {
 		return nil
 	}
-	who, refusal := entropy.PrincipalFrom(ctx), s.cfg.Checkpoints.CheckpointRoom(int64(n))
-	if who.Role != entropy.RoleJob {
+	who, refusal := core.PrincipalFrom(ctx), s.cfg.Checkpoints.CheckpointRoom(int64(n))
+	if who.Role != core.RoleJob {
 		return refusal
 	}
 	attempt := entropy.AssignmentID(who.Token)

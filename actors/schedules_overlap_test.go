@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/schedules"
 )
 
 func (l *lab) cancel(id entropy.JobID) {
@@ -33,7 +34,7 @@ func TestScheduleOverlapSeesAllJobs(t *testing.T) {
 			return first
 		},
 		"deleted and created again": func(l *lab, spec entropy.ScheduleSpec, first entropy.JobID) entropy.JobID {
-			l.set("s", entropy.ScheduleDelete)
+			l.set("s", schedules.ScheduleDelete)
 			l.schedule(spec)
 			return first
 		},
@@ -49,9 +50,9 @@ func TestScheduleOverlapSeesAllJobs(t *testing.T) {
 			t.Run(fmt.Sprint(name, " array=", array != nil), func(t *testing.T) {
 				inLab(t, func(l *lab) {
 					spec := nightly("s", "*/10 * * * *")
-					spec.Overlap, spec.Array = entropy.OverlapSkip, array
+					spec.Overlap, spec.Array = schedules.OverlapSkip, array
 					l.schedule(spec)
-					l.submit(entropy.JobSpec{Tenant: "other", Labels: map[string]string{entropy.LabelSchedule: "s"}}) // blocks nothing
+					l.submit(entropy.JobSpec{Tenant: "other", Labels: map[string]string{schedules.LabelSchedule: "s"}}) // blocks nothing
 					l.pass(11 * time.Minute)
 					open := leave(l, spec, l.info("s").LastJob)
 					fired := l.info("s").Fired
@@ -73,10 +74,10 @@ func TestScheduleOverlapSeesAllJobs(t *testing.T) {
 // proves J-10: the "skip" overlap policy also considers every unfinished action of a schedule.
 func TestScheduleOverlapOfActions(t *testing.T) {
 	inOffice(t, func(l *lab) {
-		spec := entropy.ScheduleSpec{Name: "s", Cron: "*/10 * * * *", Overlap: entropy.OverlapSkip, Action: []byte(`{"attrs":{"command":"c","ttl_sec":3600}}`)}
+		spec := entropy.ScheduleSpec{Name: "s", Cron: "*/10 * * * *", Overlap: schedules.OverlapSkip, Action: []byte(`{"attrs":{"command":"c","ttl_sec":3600}}`)}
 		l.schedule(spec)
 		l.pass(11 * time.Minute)
-		l.set("s", entropy.ScheduleDelete)
+		l.set("s", schedules.ScheduleDelete)
 		l.schedule(spec)
 		l.pass(10 * time.Minute)
 		if info := l.info("s"); info.Fired != 0 || info.Skipped != 1 {
@@ -90,7 +91,7 @@ func TestScheduleOverlapOfActions(t *testing.T) {
 func TestScheduleCatchesUpInTurn(t *testing.T) {
 	inLab(t, func(l *lab) {
 		spec := nightly("s", "*/10 * * * *")
-		spec.CatchUp, spec.CatchUpMax, spec.Overlap = entropy.CatchUpAll, 3, entropy.OverlapSkip
+		spec.CatchUp, spec.CatchUpMax, spec.Overlap = schedules.CatchUpAll, 3, schedules.OverlapSkip
 		l.schedule(spec)
 		l.pass(11 * time.Minute) // this job is unfinished when the control plane returns
 		l.sys.Close()
@@ -115,14 +116,14 @@ func TestScheduleCatchesUpInTurn(t *testing.T) {
 func TestScheduleUpdate(t *testing.T) {
 	inLab(t, func(l *lab) {
 		spec := nightly("s", "0 12 * * *")
-		spec.CatchUp, spec.CatchUpMax = entropy.CatchUpAll, 5
+		spec.CatchUp, spec.CatchUpMax = schedules.CatchUpAll, 5
 		l.schedule(spec)
 		l.pass(35 * time.Minute)
 		l.update(entropy.ScheduleSpec{Name: "s", Cron: "*/10 * * * *"})
 		l.pass(10 * time.Minute)
 		l.wantFirings("s", "2000-01-01T", "00:40")
 		for range 2 { // the second changes nothing
-			l.update(entropy.ScheduleSpec{Name: "s", CatchUp: entropy.CatchUpLast, Job: entropy.JobSpec{Command: []string{"false"}}})
+			l.update(entropy.ScheduleSpec{Name: "s", CatchUp: schedules.CatchUpLast, Job: entropy.JobSpec{Command: []string{"false"}}})
 		}
 		l.crash()
 		l.pass(10 * time.Minute)

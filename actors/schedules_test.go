@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -55,8 +57,8 @@ func (l *lab) firings(name string) []string {
 	defer l.journal.mu.Unlock()
 	var at []string
 	for j := range l.journal.Store.AllJobs() {
-		if j.Spec.Labels[entropy.LabelSchedule] == name {
-			at = append(at, j.Spec.Env[entropy.EnvScheduledAt])
+		if j.Spec.Labels[schedules.LabelSchedule] == name {
+			at = append(at, j.Spec.Env[schedules.EnvScheduledAt])
 		}
 	}
 	slices.Sort(at)
@@ -81,7 +83,7 @@ func (l *lab) wantFirings(name, prefix, want string) {
 // recorded returns the types of a schedule's events.
 func (l *lab) recorded(name string) (types []string) {
 	synctest.Wait()
-	page, err := l.sys.Events(context.Background(), entropy.EventFilter{Entity: entropy.Entity(entropy.KindSchedule, name)})
+	page, err := l.sys.Events(context.Background(), entropy.EventFilter{Entity: core.Entity(schedules.KindSchedule, name)})
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -105,16 +107,16 @@ func TestScheduleFires(t *testing.T) {
 		if info.Fired != 3 || info.Skipped != 0 || !info.Mark.Equal(*info.LastFired) || info.LastFired.Hour() != 1 || len(info.Next) != 3 {
 			t.Errorf("%+v", info)
 		}
-		if len(info.Recent) != 3 || !slices.ContainsFunc(info.Recent, func(j entropy.ScheduledJob) bool { return j.ID == info.LastJob && j.State == entropy.Pending }) {
+		if len(info.Recent) != 3 || !slices.ContainsFunc(info.Recent, func(j schedules.ScheduledJob) bool { return j.ID == info.LastJob && j.State == entropy.Pending }) {
 			t.Errorf("its newest jobs are %+v", info.Recent)
 		}
 		j := l.job(info.LastJob)
-		if j.Spec.Env["A"] != "b" || j.Spec.Env[entropy.EnvSchedule] != "tick" || j.Spec.Labels["team"] != "x" || j.CreatedAt.Sub(info.Mark) > time.Second {
+		if j.Spec.Env["A"] != "b" || j.Spec.Env[schedules.EnvSchedule] != "tick" || j.Spec.Labels["team"] != "x" || j.CreatedAt.Sub(info.Mark) > time.Second {
 			t.Errorf("%+v created at %s", j.Spec, j.CreatedAt)
 		}
 		var principal string
 		for _, e := range l.journal.Store.Log() {
-			if e.EntityID == entropy.Entity(entropy.KindJob, string(info.LastJob)) {
+			if e.EntityID == core.Entity(entropy.KindJob, string(info.LastJob)) {
 				principal += string(e.Attrs)
 			}
 		}
@@ -151,7 +153,7 @@ func TestScheduleThatCannotFire(t *testing.T) {
 // journal records the skipped firings.
 func TestScheduleDowntime(t *testing.T) {
 	for _, c := range []struct {
-		catchUp entropy.CatchUp
+		catchUp schedules.CatchUp
 		most    int
 		down    time.Duration
 		want    string
@@ -191,14 +193,14 @@ func TestScheduleDowntime(t *testing.T) {
 // catch-up mode.
 func TestScheduleCrashBeforeMark(t *testing.T) {
 	for _, down := range []time.Duration{0, 30 * time.Second, 45 * time.Minute} {
-		for _, catchUp := range []entropy.CatchUp{"none", "last", "all"} {
+		for _, catchUp := range []schedules.CatchUp{"none", "last", "all"} {
 			t.Run(fmt.Sprint(catchUp, " ", down), func(t *testing.T) {
 				inLab(t, func(l *lab) {
 					spec := nightly("s", "*/10 * * * *")
-					spec.CatchUp, spec.Overlap = catchUp, entropy.OverlapAllow
+					spec.CatchUp, spec.Overlap = catchUp, schedules.OverlapAllow
 					l.schedule(spec)
-					l.journal.set(func(ch entropy.Change) error {
-						if strings.HasPrefix(ch.Entity, entropy.KindSchedule) {
+					l.journal.set(func(ch core.Change) error {
+						if strings.HasPrefix(ch.Entity, schedules.KindSchedule) {
 							return entropy.Errorf(entropy.CodeUnavailable, "no room for marks")
 						}
 						return nil
@@ -229,8 +231,8 @@ func TestScheduleUnknownOutcome(t *testing.T) {
 		l.schedule(nightly("s", "*/10 * * * *"))
 		lies := 2
 		l.journal.mu.Lock()
-		l.journal.lie = func(ch entropy.Change) error {
-			if strings.HasPrefix(ch.Entity, entropy.KindSchedule) && lies > 0 {
+		l.journal.lie = func(ch core.Change) error {
+			if strings.HasPrefix(ch.Entity, schedules.KindSchedule) && lies > 0 {
 				lies--
 				return entropy.Errorf(entropy.CodeUnknown, "who knows")
 			}
@@ -249,23 +251,23 @@ func TestScheduleUnknownOutcome(t *testing.T) {
 func TestSchedulePause(t *testing.T) {
 	inLab(t, func(l *lab) {
 		spec := nightly("s", "*/10 * * * *")
-		spec.CatchUp = entropy.CatchUpAll
+		spec.CatchUp = schedules.CatchUpAll
 		l.schedule(spec)
 		l.pass(10*time.Minute + time.Second)
-		if info := l.set("s", entropy.SchedulePause); !info.Paused || len(info.Next) != 0 {
+		if info := l.set("s", schedules.SchedulePause); !info.Paused || len(info.Next) != 0 {
 			t.Errorf("%+v", info)
 		}
-		l.set("s", entropy.SchedulePause) // harmless
+		l.set("s", schedules.SchedulePause) // harmless
 		l.pass(25 * time.Minute)
 		l.crash()
 		l.pass(5 * time.Minute)
-		l.set("s", entropy.ScheduleResume)
+		l.set("s", schedules.ScheduleResume)
 		l.pass(10 * time.Minute)
 		l.wantFirings("s", "2000-01-01T", "00:10 00:50")
 		if got := l.recorded("s"); fmt.Sprint(got) != "[created fired paused resumed fired]" {
 			t.Errorf("%v", got)
 		}
-		l.set("s", entropy.ScheduleDelete)
+		l.set("s", schedules.ScheduleDelete)
 		l.pass(time.Hour)
 		l.wantFirings("s", "2000-01-01T", "00:10 00:50")
 		if _, err := l.sys.Schedule(context.Background(), "s", 1); entropy.ErrorCode(err) != entropy.CodeNotFound {
@@ -283,7 +285,7 @@ func TestSchedulePause(t *testing.T) {
 func TestScheduleOverlap(t *testing.T) {
 	inLab(t, func(l *lab) {
 		spec := nightly("one", "*/10 * * * *")
-		spec.Overlap = entropy.OverlapSkip
+		spec.Overlap = schedules.OverlapSkip
 		l.schedule(spec)
 		spec.Name, spec.Array = "many", &entropy.ArraySpec{Last: 2}
 		l.schedule(spec)
@@ -338,7 +340,7 @@ func TestScheduleFireByHand(t *testing.T) {
 	inLab(t, func(l *lab) {
 		ctx := context.Background()
 		l.schedule(nightly("s", "@daily"))
-		l.set("s", entropy.SchedulePause)
+		l.set("s", schedules.SchedulePause)
 		mark := l.info("s").Mark
 		op := entropy.Operation{ID: "op-1"}
 		first, err := l.sys.FireSchedule(ctx, "s", op)
@@ -374,10 +376,10 @@ func TestScheduleTrouble(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.schedule(broken)
-		l.journal.Store.Forget(entropy.Entity(entropy.KindJob, "nobody")) // as retention does
+		l.journal.Store.Forget(core.Entity(entropy.KindJob, "nobody")) // as retention does
 		full := entropy.Errorf(entropy.CodeDiskFull, "full")
 		l.pass(10*time.Minute - time.Second)
-		l.journal.set(func(entropy.Change) error { return full })
+		l.journal.set(func(core.Change) error { return full })
 		l.pass(time.Minute)
 		if _, err := l.sys.CreateSchedule(ctx, nightly("t", "@daily"), entropy.Operation{}); entropy.ErrorCode(err) != entropy.CodeDiskFull {
 			t.Errorf("%v", err)
@@ -388,7 +390,7 @@ func TestScheduleTrouble(t *testing.T) {
 		if got := l.recorded("broken"); fmt.Sprint(got) != "[created skipped]" {
 			t.Errorf("%v", got)
 		}
-		l.journal.set(func(ch entropy.Change) error { // appends succeed for schedules but fail for jobs
+		l.journal.set(func(ch core.Change) error { // appends succeed for schedules but fail for jobs
 			if strings.HasPrefix(ch.Entity, entropy.KindJob) {
 				return full
 			}
@@ -400,7 +402,7 @@ func TestScheduleTrouble(t *testing.T) {
 		l.wantFirings("s", "2000-01-01T", "00:10 00:20")
 		var why string
 		for _, e := range l.journal.Store.Log() {
-			if e.Type == entropy.ScheduleSkipped {
+			if e.Type == schedules.ScheduleSkipped {
 				why += string(e.Attrs)
 			}
 		}
@@ -410,13 +412,13 @@ func TestScheduleTrouble(t *testing.T) {
 		if _, err := l.sys.CreateSchedule(ctx, nightly("t", "0 0 30 2 *"), entropy.Operation{}); entropy.ErrorCode(err) != entropy.CodeInvalid {
 			t.Errorf("%v", err)
 		}
-		for i := range entropy.MaxSchedules - 2 {
+		for i := range schedules.MaxSchedules - 2 {
 			l.schedule(nightly(fmt.Sprint("n", i), "@yearly"))
 		}
 		if _, err := l.sys.CreateSchedule(ctx, nightly("t", "@daily"), entropy.Operation{}); entropy.ErrorCode(err) != entropy.CodeTooLarge {
 			t.Errorf("%v", err)
 		}
-		l.set("n0", entropy.ScheduleDelete)
+		l.set("n0", schedules.ScheduleDelete)
 		l.schedule(nightly("t", "@daily"))
 	})
 }
@@ -461,7 +463,7 @@ func (l *lab) alarms() string {
 func TestUnsettledClock(t *testing.T) {
 	inSteppedLab(t, func(l *lab, step func(time.Duration)) {
 		spec := nightly("s", "0 * * * *")
-		spec.CatchUp = entropy.CatchUpAll
+		spec.CatchUp = schedules.CatchUpAll
 		l.schedule(spec)
 		l.pass(30 * time.Minute) // 00:30
 		later, deadline := l.now().Add(2*time.Hour), l.now().Add(3*time.Hour)
@@ -518,7 +520,7 @@ func TestFiringsOfANamesake(t *testing.T) {
 		l.schedule(nightly("s", "30 0 * * *"))
 		l.pass(31 * time.Minute)
 		first := l.info("s").LastJob
-		l.set("s", entropy.ScheduleDelete)
+		l.set("s", schedules.ScheduleDelete)
 		step(-20 * time.Minute)
 		l.pass(time.Minute)
 		spec := nightly("s", "30 0 * * *")
@@ -538,7 +540,7 @@ func TestClockSetBack(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	inSteppedLab(t, func(l *lab, step func(time.Duration)) {
 		spec := nightly("s", "*/30 * * * *")
-		spec.CatchUp = entropy.CatchUpLast
+		spec.CatchUp = schedules.CatchUpLast
 		l.schedule(spec)
 		l.pass(31 * time.Minute)
 		step(24 * time.Hour)

@@ -17,6 +17,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 )
 
 var rewrite = flag.Bool("rewrite", false, "rewrite the scripts in testdata/scenarios with what came of them")
@@ -147,7 +150,7 @@ func (s *script) command(verb string, args []string) error {
 		s.step(duration(args[0]))
 	case "schedule":
 		spec := nightly(args[0], strings.Join(args[2:], " "))
-		spec.CatchUp = entropy.CatchUp(word(args, "catch-up"))
+		spec.CatchUp = schedules.CatchUp(word(args, "catch-up"))
 		_, err := s.l.sys.CreateSchedule(ctx, spec, entropy.Operation{})
 		return err
 	default:
@@ -207,7 +210,7 @@ func (s *script) byWorker(verb string, args []string) error {
 func (s *script) submit(id string, args []string) error {
 	spec := entropy.JobSpec{Command: []string{"work"}, ConcurrencyKey: word(args, "key")}
 	if slices.Contains(args, "stop") {
-		spec.Disconnect.Worker, spec.Grace = entropy.DisconnectStop, entropy.Duration(time.Second)
+		spec.Disconnect.Worker, spec.Grace = jobs.DisconnectStop, entropy.Duration(time.Second)
 	}
 	if slices.Contains(args, "checkpoint") {
 		spec.Checkpoint = new(entropy.CheckpointPolicy)
@@ -233,7 +236,7 @@ func (s *script) submit(id string, args []string) error {
 
 func (s *script) beat(n *node) error {
 	n.beats++
-	r, err := s.l.sys.Heartbeat(n.ctx, entropy.Heartbeat{Incarnation: n.incarnation, Seq: n.beats, Held: n.held})
+	r, err := s.l.sys.Heartbeat(n.ctx, jobs.Heartbeat{Incarnation: n.incarnation, Seq: n.beats, Held: n.held})
 	if err != nil {
 		return err
 	}
@@ -251,11 +254,11 @@ func (s *script) end(n *node, w, id string, failed bool) error {
 	if !ok {
 		return errors.New("it does not run there")
 	}
-	outcome, exit := entropy.OutcomeSucceeded, 0
+	outcome, exit := jobs.OutcomeSucceeded, 0
 	if failed {
-		outcome, exit = entropy.OutcomeFailed, 1
+		outcome, exit = jobs.OutcomeFailed, 1
 	}
-	r, err := s.l.sys.Complete(n.ctx, entropy.CompleteRequest{Incarnation: n.incarnation, Items: []entropy.Completion{{JobID: h.JobID, AssignmentID: h.AssignmentID,
+	r, err := s.l.sys.Complete(n.ctx, jobs.CompleteRequest{Incarnation: n.incarnation, Items: []jobs.Completion{{JobID: h.JobID, AssignmentID: h.AssignmentID,
 		SpoolID: n.reg.SpoolID, CompletionSeq: 1, Outcome: outcome, Reason: entropy.ReasonExit, ExitCode: &exit}}})
 	if err != nil {
 		return err
@@ -265,7 +268,7 @@ func (s *script) end(n *node, w, id string, failed bool) error {
 		repeat = ", as before"
 	}
 	s.say("%s%s", r[0].Verdict, repeat)
-	if r[0].Verdict != entropy.VerdictRetry {
+	if r[0].Verdict != jobs.VerdictRetry {
 		n.held = slices.DeleteFunc(n.held, func(x entropy.Held) bool { return x.AssignmentID == h.AssignmentID })
 	}
 	return nil
@@ -282,7 +285,7 @@ func (s *script) resumes(h entropy.Held) string {
 // fill makes the simulated disk full, or frees it again.
 func (s *script) fill() {
 	s.l.full(s.full)
-	s.l.journal.set(func(entropy.Change) error {
+	s.l.journal.set(func(core.Change) error {
 		if s.full {
 			return entropy.Errorf(entropy.CodeDiskFull, "the disk is full")
 		}
@@ -318,9 +321,9 @@ func (s *script) name(a entropy.AssignmentID, id entropy.JobID) string {
 
 // job returns a job's display name. A scheduled job is identified by its nominal time.
 func (s *script) job(id entropy.JobID) string {
-	if j, err := s.l.journal.Job(context.Background(), id); err == nil && j.Spec.Labels[entropy.LabelSchedule] != "" {
-		at, _ := time.Parse(time.RFC3339, j.Spec.Env[entropy.EnvScheduledAt])
-		return j.Spec.Labels[entropy.LabelSchedule] + at.Format("@15:04")
+	if j, err := s.l.journal.Job(context.Background(), id); err == nil && j.Spec.Labels[schedules.LabelSchedule] != "" {
+		at, _ := time.Parse(time.RFC3339, j.Spec.Env[schedules.EnvScheduledAt])
+		return j.Spec.Labels[schedules.LabelSchedule] + at.Format("@15:04")
 	}
 	return string(id)
 }
@@ -349,7 +352,7 @@ func (s *script) recorded() {
 			s.say("%s %s", id, e.Type)
 			continue
 		}
-		d, err := entropy.DecodeJobEvent(e)
+		d, err := jobs.DecodeJobEvent(e)
 		if err != nil {
 			s.l.t.Error(err)
 		}

@@ -14,6 +14,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/childkey"
 )
 
@@ -51,7 +53,7 @@ func (s *System) submit(ctx context.Context, r *admission.Request, subs []entrop
 		return nil, err
 	}
 	create := s.submitEach
-	if entropy.Grouped(subs) || r.DryRun() || slices.ContainsFunc(subs, func(sub entropy.Submission) bool { return isSingleton(&sub.Spec) }) {
+	if jobs.Grouped(subs) || r.DryRun() || slices.ContainsFunc(subs, func(sub entropy.Submission) bool { return isSingleton(&sub.Spec) }) {
 		create = s.submitGroup
 	}
 	if r.Actor() != nil {
@@ -67,7 +69,7 @@ type creator func(context.Context, *admission.Request, []admission.Submission) (
 func (s *System) submitEach(ctx context.Context, r *admission.Request, subs []admission.Submission) ([]entropy.SubmitResult, error) {
 	results := make([]entropy.SubmitResult, len(subs))
 	questions, asked := make([]es.Question, len(subs)), make([]bool, len(subs))
-	one := &entropy.Group{Jobs: make([]entropy.GroupJob, 1)}
+	one := &jobs.Group{Jobs: make([]jobs.GroupJob, 1)}
 	for i := range subs {
 		cmd, id, done, err := s.submission(ctx, r, &subs[i], one)
 		if err != nil {
@@ -94,7 +96,7 @@ func (s *System) submitEach(ctx context.Context, r *admission.Request, subs []ad
 
 // submission returns the command that creates one job, and its ID. Call done once the job's actor has answered the
 // command, to release the quota reserved for the job. It overwrites one, a group of one job, which saves allocating it.
-func (s *System) submission(ctx context.Context, r *admission.Request, sub *admission.Submission, one *entropy.Group) (
+func (s *System) submission(ctx context.Context, r *admission.Request, sub *admission.Submission, one *jobs.Group) (
 	_ *job.Command, _ entropy.JobID, done func(), _ error) {
 	id, fresh, err := s.submissionID(&sub.Submission, r.Scope())
 	switch err = cmp.Or(err, sub.Ticket.Err()); {
@@ -109,7 +111,7 @@ func (s *System) submission(ctx context.Context, r *admission.Request, sub *admi
 		return nil, "", nil, err
 	}
 	j := &one.Jobs[0]
-	*j = entropy.GroupJob{ID: id, Spec: cloneSpec(&sub.Spec), Hold: sub.Hold}
+	*j = jobs.GroupJob{ID: id, Spec: cloneSpec(&sub.Spec), Hold: sub.Hold}
 	if j.Hash, err = sub.Spec.SpecHash(); err != nil {
 		return nil, "", nil, err
 	}
@@ -131,7 +133,7 @@ func (s *System) submissionID(sub *entropy.Submission, principal string) (id ent
 	case sub.ID != "" && sub.IdempotencyKey != "":
 		return "", false, entropy.Errorf(entropy.CodeInvalid, "a submission cannot have both an id and an idempotency_key")
 	case sub.ID != "":
-		return sub.ID, madeJustNow(string(sub.ID), s.cfg.Now()), entropy.ValidateID("job id", string(sub.ID))
+		return sub.ID, madeJustNow(string(sub.ID), s.cfg.Now()), core.ValidateID("job id", string(sub.ID))
 	case len(sub.IdempotencyKey) > 256:
 		return "", false, entropy.Errorf(entropy.CodeInvalid, "idempotency_key has %d bytes, at most 256 are allowed", len(sub.IdempotencyKey))
 	case sub.IdempotencyKey != "":
@@ -233,13 +235,13 @@ func (s *System) Retry(ctx context.Context, id entropy.JobID, op entropy.Operati
 	switch {
 	case old.State.Terminal():
 	case old.Spec.Named != nil && old.State == entropy.Running: // restart it from its last commit, as for a turn that hangs
-		return s.operate(ctx, &jobOperation{id, op, "retry", entropy.Requeue{Operation: op.ID, Principal: entropy.PrincipalFrom(ctx).String()}})
+		return s.operate(ctx, &jobOperation{id, op, "retry", jobs.Requeue{Operation: op.ID, Principal: core.PrincipalFrom(ctx).String()}})
 	case old.Array != nil, old.Spec.Named != nil && (old.Awaited() == nil || old.RetryAt == nil):
 		return nil, notEnded(old)
 	default: // reassign a lost job without waiting any longer for its worker
-		return s.operate(ctx, &jobOperation{id, op, "retry", entropy.Reassign{Operation: op.ID}})
+		return s.operate(ctx, &jobOperation{id, op, "retry", jobs.Reassign{Operation: op.ID}})
 	}
-	if _, done, err := s.ops.Lookup(ctx, op, "retry", entropy.Entity(entropy.KindJob, string(id))); err != nil || done {
+	if _, done, err := s.ops.Lookup(ctx, op, "retry", core.Entity(entropy.KindJob, string(id))); err != nil || done {
 		return old, err // done means that this operation already reassigned the job while it was lost
 	}
 	return s.clone(ctx, old, op, false)

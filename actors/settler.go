@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // graphNews is a message to the settler. The look field lists the blocked jobs whose dependencies must be checked
@@ -35,8 +36,8 @@ type settler struct {
 	log       *slog.Logger
 	now       func() time.Time
 	graph     *graph
-	standings func(ctx context.Context, ids []entropy.JobID) (map[entropy.JobID]entropy.Standing, error)
-	settle    func(id entropy.JobID, s entropy.Settle)
+	standings func(ctx context.Context, ids []entropy.JobID) (map[entropy.JobID]jobs.Standing, error)
+	settle    func(id entropy.JobID, s jobs.Settle)
 
 	queue    []entropy.JobID // jobs to check, in order
 	queued   map[entropy.JobID]bool
@@ -138,7 +139,7 @@ func (s *settler) check(ids []entropy.JobID) (again []entropy.JobID, err error) 
 		if !waits {
 			continue
 		}
-		if how := entropy.Settlement(deps, at); how.Open == 0 || how.Broken != "" {
+		if how := jobs.Settlement(deps, at); how.Open == 0 || how.Broken != "" {
 			s.notified[id] = s.now()
 			s.settle(id, how)
 			continue
@@ -158,7 +159,7 @@ func (s *settler) arm(c *es.Context) {
 }
 
 // settle sends a job the outcome of its dependencies.
-func (s *System) settle(id entropy.JobID, how entropy.Settle) {
+func (s *System) settle(id entropy.JobID, how jobs.Settle) {
 	s.jobs.Tell(string(id), &job.Command{Cmd: how})
 }
 

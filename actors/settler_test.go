@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // bench is a test fixture that runs a settler without an actor, on job states that the test sets.
@@ -15,18 +16,18 @@ type bench struct {
 	settler
 	states map[entropy.JobID]entropy.State
 	during func() // called while the settler reads job states
-	said   map[entropy.JobID]entropy.Settle
+	said   map[entropy.JobID]jobs.Settle
 	looked int // jobs whose state was read
 }
 
 func newBench() *bench {
-	b := &bench{states: make(map[entropy.JobID]entropy.State), said: make(map[entropy.JobID]entropy.Settle)}
+	b := &bench{states: make(map[entropy.JobID]entropy.State), said: make(map[entropy.JobID]jobs.Settle)}
 	b.settler = settler{log: slog.New(slog.DiscardHandler), now: time.Now, graph: newGraph(), queued: make(map[entropy.JobID]bool), notified: make(map[entropy.JobID]time.Time),
-		settle: func(id entropy.JobID, s entropy.Settle) { b.said[id] = s },
-		standings: func(_ context.Context, ids []entropy.JobID) (map[entropy.JobID]entropy.Standing, error) {
-			at := make(map[entropy.JobID]entropy.Standing)
+		settle: func(id entropy.JobID, s jobs.Settle) { b.said[id] = s },
+		standings: func(_ context.Context, ids []entropy.JobID) (map[entropy.JobID]jobs.Standing, error) {
+			at := make(map[entropy.JobID]jobs.Standing)
 			for _, id := range ids {
-				at[id] = entropy.Standing{State: b.states[id]}
+				at[id] = jobs.Standing{State: b.states[id]}
 				b.looked++
 			}
 			if f := b.during; f != nil {
@@ -121,7 +122,7 @@ func TestFanOutOfAFailingArray(t *testing.T) {
 func TestFanIn(t *testing.T) {
 	b := newBench()
 	var up []entropy.JobID
-	for i := range entropy.MaxAfter {
+	for i := range jobs.MaxAfter {
 		up = append(up, entropy.JobID(fmt.Sprint("u", i)))
 		b.states[up[i]] = entropy.Running
 	}
@@ -135,10 +136,10 @@ func TestFanIn(t *testing.T) {
 		b.end(id, entropy.Succeeded)
 		b.pump()
 	}
-	if how, ok := b.said["d"]; !ok || how != (entropy.Settle{}) {
+	if how, ok := b.said["d"]; !ok || how != (jobs.Settle{}) {
 		t.Errorf("told %+v, %v", how, ok)
 	}
-	if b.looked > 2*entropy.MaxAfter {
+	if b.looked > 2*jobs.MaxAfter {
 		t.Errorf("%d states were read", b.looked)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	saves "github.com/entropy-fabric/entropy/actors/worker/checkpoint"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -26,7 +27,7 @@ type shardSaver struct {
 func (l *lab) shardSavers(maxSize int64) (id entropy.JobID, members [2]*shardSaver) {
 	policy := &entropy.CheckpointPolicy{Shards: true, MaxSize: maxSize}
 	id, nodes := l.crew(entropy.JobSpec{Checkpoint: policy})
-	joined := make(chan entropy.ItemResult)
+	joined := make(chan jobs.ItemResult)
 	go func() { joined <- nodes[1].join() }()
 	nodes[0].join()
 	<-joined
@@ -67,7 +68,7 @@ func (m *shardSaver) finish() {
 	for result := saves.Saved; result != saves.Nothing; {
 		result = m.look(true)
 	}
-	m.complete(m.held[0], entropy.OutcomeFailed)
+	m.complete(m.held[0], jobs.OutcomeFailed)
 }
 
 // lookInTurns lets the two members alternately try to save, often enough for them to agree on a step and save it.
@@ -202,7 +203,7 @@ func TestShardsAtAnyPace(t *testing.T) {
 func TestMembersRestoredDifferently(t *testing.T) {
 	inLab(t, func(l *lab) {
 		id, n := l.crew(entropy.JobSpec{})
-		other := make(chan entropy.ItemResult)
+		other := make(chan jobs.ItemResult)
 		go func() { other <- n[1].joinFrom("1 of attempt 1") }()
 		if a, b := n[0].joinFrom("2 of attempt 1"), <-other; a.Err() == nil || b.Err() == nil {
 			t.Errorf("they learn %+v and %+v", a, b)

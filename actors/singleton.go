@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/pages"
@@ -18,9 +20,9 @@ func isSingleton(s *entropy.JobSpec) bool {
 	return s.Batch != nil && slurm.IsSingleton(s.Batch.Variables)
 }
 
-func hasSingleton(g *entropy.Group) bool {
-	return slices.ContainsFunc(g.Jobs, func(j entropy.GroupJob) bool { return isSingleton(&j.Spec) }) ||
-		slices.ContainsFunc(g.Arrays, func(a *entropy.Array) bool { return isSingleton(&a.Spec) })
+func hasSingleton(g *jobs.Group) bool {
+	return slices.ContainsFunc(g.Jobs, func(j jobs.GroupJob) bool { return isSingleton(&j.Spec) }) ||
+		slices.ContainsFunc(g.Arrays, func(a *jobs.Array) bool { return isSingleton(&a.Spec) })
 }
 
 // submitted is a job or a whole array.
@@ -40,7 +42,7 @@ func submittedOf(id entropy.JobID, spec *entropy.JobSpec) submitted {
 // chainSingletons makes each job in g that has --dependency=singleton depend on the earlier unfinished jobs with its
 // name. It does not update the specs' hashes, so that a repeated submission is still recognized as a duplicate. The
 // caller holds s.singletons until the group is committed.
-func (s *System) chainSingletons(ctx context.Context, g *entropy.Group, owner string) error {
+func (s *System) chainSingletons(ctx context.Context, g *jobs.Group, owner string) error {
 	order, after := inDependencyOrder(g), make(map[entropy.JobID][]entropy.Dependency)
 	for i, x := range order {
 		if !isSingleton(x.spec) {
@@ -50,8 +52,8 @@ func (s *System) chainSingletons(ctx context.Context, g *entropy.Group, owner st
 		if err != nil {
 			return err
 		}
-		if after[x.id] = waitForNamesakes(x.spec, append(earlier, order[:i]...)); len(after[x.id]) > entropy.MaxAfter {
-			return entropy.Errorf(entropy.CodeTooLarge, "a singleton can wait for at most %d jobs, and more are named %q", entropy.MaxAfter, x.spec.Name).
+		if after[x.id] = waitForNamesakes(x.spec, append(earlier, order[:i]...)); len(after[x.id]) > jobs.MaxAfter {
+			return entropy.Errorf(entropy.CodeTooLarge, "a singleton can wait for at most %d jobs, and more are named %q", jobs.MaxAfter, x.spec.Name).
 				WithHint("submit them as an array")
 		}
 	}
@@ -73,10 +75,10 @@ func (s *System) chainSingletons(ctx context.Context, g *entropy.Group, owner st
 
 // unfinishedNamesakes returns the unfinished jobs outside the group that have the same name as spec, and the same
 // tenant or owner. The oldest comes first.
-func (s *System) unfinishedNamesakes(ctx context.Context, g *entropy.Group, spec *entropy.JobSpec, owner string) (list []submitted, _ error) {
+func (s *System) unfinishedNamesakes(ctx context.Context, g *jobs.Group, spec *entropy.JobSpec, owner string) (list []submitted, _ error) {
 	filter := entropy.JobFilter{OmitEnv: true, Fold: true, Name: spec.Name, Limit: entropy.MaxBatch,
 		States: []entropy.State{entropy.Scheduled, entropy.Pending, entropy.Assigned, entropy.Running, entropy.Lost, entropy.Retrying}}
-	confined := entropy.PrincipalFrom(ctx).Within() != ""
+	confined := core.PrincipalFrom(ctx).Within() != ""
 	for j, err := range pages.Jobs(ctx, s.cfg.Journal.Jobs, filter) {
 		if err != nil {
 			return nil, err
@@ -93,13 +95,13 @@ func (s *System) unfinishedNamesakes(ctx context.Context, g *entropy.Group, spec
 func waitForNamesakes(spec *entropy.JobSpec, earlier []submitted) []entropy.Dependency {
 	after, awaited := slices.Clone(spec.After), make(map[entropy.JobID]bool)
 	for _, d := range after {
-		awaited[d.Job] = awaited[d.Job] || d.On != entropy.OnFailure
+		awaited[d.Job] = awaited[d.Job] || d.On != jobs.OnFailure
 	}
 	for _, x := range earlier {
 		if awaited[x.id] || x.spec.Name != spec.Name || x.spec.Batch == nil || x.spec.Batch.User != spec.Batch.User {
 			continue
 		}
-		d := entropy.Dependency{Job: x.id, On: entropy.OnEnd}
+		d := entropy.Dependency{Job: x.id, On: jobs.OnEnd}
 		if shipped.Is(spec) && shipped.Is(x.spec) && shipped.SameDirectory(spec, x.spec) && rights.Tenant(x.spec) == rights.Tenant(spec) {
 			d.Into = slurm.ResultDir(len(after), x.array)
 		}
@@ -110,7 +112,7 @@ func waitForNamesakes(spec *entropy.JobSpec, earlier []submitted) []entropy.Depe
 
 // inDependencyOrder returns a group's jobs and arrays in topological order, so that adding a dependency on an earlier
 // entry cannot create a cycle.
-func inDependencyOrder(g *entropy.Group) (order []submitted) {
+func inDependencyOrder(g *jobs.Group) (order []submitted) {
 	all, seen := make(map[entropy.JobID]submitted), make(map[entropy.JobID]bool)
 	for i := range g.Jobs {
 		all[g.Jobs[i].ID] = submittedOf(g.Jobs[i].ID, &g.Jobs[i].Spec)

@@ -9,6 +9,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
 
@@ -35,7 +37,7 @@ func TestSingletonsAreChained(t *testing.T) {
 				t.Errorf("%s waits for %v, want %s", id, got, want)
 			}
 		}
-		l.all(sub("b", "ann", entropy.Dependency{Job: "a", On: entropy.OnEnd}), sub("a", "ann"), sub("c", "ann"), sub("other", "bob"))
+		l.all(sub("b", "ann", entropy.Dependency{Job: "a", On: jobs.OnEnd}), sub("a", "ann"), sub("c", "ann"), sub("other", "bob"))
 		want("a", "[]")
 		want("c", "[a b]")
 		want("other", "[]")
@@ -60,7 +62,7 @@ func TestSingletonsAreChained(t *testing.T) {
 		}
 		want(again.ID, "[b c d e]")
 
-		ctx := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "second"})
+		ctx := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "second"})
 		foreign := sub("f", "ann")
 		foreign.Spec.Tenant = "physics"
 		if _, err := l.sys.Submit(ctx, []entropy.Submission{foreign}); err != nil {

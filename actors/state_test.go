@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // ask submits the nth child of an attempt, with an idempotency key in the format that clients use. Different values of
@@ -22,20 +24,20 @@ func (l *lab) ask(h entropy.Held, deploy, n int) entropy.SubmitResult {
 }
 
 func (l *lab) saveState(h entropy.Held, through uint64, sleep bool) error {
-	return l.sys.SaveState(tokenOf(h), h.JobID, entropy.ActorState{Value: json.RawMessage(`1`), Through: through, Sleep: sleep})
+	return l.sys.SaveState(tokenOf(h), h.JobID, jobs.ActorState{Value: json.RawMessage(`1`), Through: through, Sleep: sleep})
 }
 
 // again fails an attempt, and starts the next.
 func (n *node) again(h entropy.Held) entropy.Held {
-	n.complete(h, entropy.OutcomeFailed)
+	n.complete(h, jobs.OutcomeFailed)
 	n.live(5 * time.Second)
 	return n.run()
 }
 
 func (n *node) sleep(h entropy.Held) {
 	n.l.wantCode(n.l.saveState(h, 0, true), "")
-	_, err := n.l.sys.Complete(n.ctx, entropy.CompleteRequest{Incarnation: n.incarnation, Items: []entropy.Completion{{
-		JobID: h.JobID, AssignmentID: h.AssignmentID, Outcome: entropy.OutcomeFailed, Snooze: true}}})
+	_, err := n.l.sys.Complete(n.ctx, jobs.CompleteRequest{Incarnation: n.incarnation, Items: []jobs.Completion{{
+		JobID: h.JobID, AssignmentID: h.AssignmentID, Outcome: jobs.OutcomeFailed, Snooze: true}}})
 	n.l.wantCode(err, "")
 	n.held = nil
 }
@@ -74,7 +76,7 @@ func TestChildsEndWakesAfterARestart(t *testing.T) {
 		h := w.run()
 		child := l.ask(h, 1, 1).ID
 		w.sleep(h)
-		l.journal.set(func(c entropy.Change) error {
+		l.journal.set(func(c core.Change) error {
 			if c.Entity == "job:"+string(id) {
 				return entropy.Errorf(entropy.CodeDiskFull, "full")
 			}
@@ -95,7 +97,7 @@ func TestTimerOutlastsARestart(t *testing.T) {
 		w := l.actorWorker(1)
 		id := l.submit(entropy.JobSpec{Actor: true})
 		w.sleep(w.run())
-		_, err := l.sys.Send(context.Background(), id, entropy.Outgoing{Body: json.RawMessage(`1`), Delay: entropy.Duration(time.Minute)})
+		_, err := l.sys.Send(context.Background(), id, jobs.Outgoing{Body: json.RawMessage(`1`), Delay: entropy.Duration(time.Minute)})
 		l.wantCode(err, "")
 		l.crash()
 		w.live(50 * time.Second)

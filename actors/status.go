@@ -8,6 +8,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/shortage"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
@@ -18,7 +21,7 @@ func (s *System) Status(ctx context.Context) (entropy.Status, error) {
 	st := entropy.Status{Version: s.cfg.Version, ClusterID: s.cfg.Journal.ClusterID(), Epoch: p.Epoch, Seq: p.Seq,
 		StartedAt: s.started.UTC(), Jobs: make(map[entropy.State]int64), Workers: make(map[string]int),
 		ReadOnly: s.cfg.Journal.ReadOnly(), ClockUnsettled: !s.clock.Settled(), DeadLetters: s.actions.OpenLetters(),
-		Relays: []entropy.RelayStatus{}, Alarms: []string{}, Counters: make(map[string]float64)}
+		Relays: []service.RelayStatus{}, Alarms: []string{}, Counters: make(map[string]float64)}
 	for _, state := range entropy.States {
 		st.Jobs[state] = 0
 	}
@@ -39,22 +42,22 @@ func (s *System) Status(ctx context.Context) (entropy.Status, error) {
 	}
 	workers := s.machines.MarkRemoved(s.registry.List())
 	alarms.Add(&st, s.machines.Alarms(workers, s.saved.onDisk.Load().Seen, s.cfg.Now())...)
-	alarms.Add(&st, s.unknown.Alarms(workers, entropy.PrincipalFrom(ctx).Within(), s.cfg.Now())...)
+	alarms.Add(&st, s.unknown.Alarms(workers, core.PrincipalFrom(ctx).Within(), s.cfg.Now())...)
 	for _, w := range workers {
 		st.Workers[string(w.State)]++
 		alarms.Add(&st, copyAlarms(&w)...)
 		alarms.Add(&st, powerAlarms(&w)...)
 		alarms.Add(&st, conditionAlarms(&w)...)
-		if why := s.refusals.alarm(w.ID, entropy.PrincipalFrom(ctx).Within(), s.clock.Now()); why != "" && w.Schedulable() {
+		if why := s.refusals.alarm(w.ID, core.PrincipalFrom(ctx).Within(), s.clock.Now()); why != "" && w.Schedulable() {
 			alarms.Add(&st, alarms.New(alarms.Refusing, string(w.ID), "%s", why))
 		}
 	}
-	alarms.Add(&st, s.turns.Alarms(entropy.PrincipalFrom(ctx).Within())...)
-	alarms.Add(&st, s.turns.WaitAlarms(ctx, entropy.PrincipalFrom(ctx).Within())...)
-	alarms.Add(&st, s.schedules.Alarms(entropy.PrincipalFrom(ctx).Within())...)
-	alarms.Add(&st, s.directories.Alarms(entropy.PrincipalFrom(ctx).Within())...)
+	alarms.Add(&st, s.turns.Alarms(core.PrincipalFrom(ctx).Within())...)
+	alarms.Add(&st, s.turns.WaitAlarms(ctx, core.PrincipalFrom(ctx).Within())...)
+	alarms.Add(&st, s.schedules.Alarms(core.PrincipalFrom(ctx).Within())...)
+	alarms.Add(&st, s.directories.Alarms(core.PrincipalFrom(ctx).Within())...)
 	alarms.Add(&st, s.roomAlarms(ctx)...)
-	alarms.Add(&st, s.held.Alarms(entropy.PrincipalFrom(ctx).Within(), s.clock.Now())...)
+	alarms.Add(&st, s.held.Alarms(core.PrincipalFrom(ctx).Within(), s.clock.Now())...)
 	if st.ReadOnly {
 		alarms.Add(&st, alarms.New(alarms.DiskFull, "", "the control plane's disk is full: it still serves reads and renews leases, "+
 			"but records nothing. "+
@@ -94,12 +97,12 @@ func (s *System) loadHeld(ctx context.Context) error {
 const behindMembers = "waiting for earlier members of a large array to start"
 
 // Waiting returns why jobs do not run yet, the most common reason first.
-func (s *System) Waiting(ctx context.Context) ([]entropy.Waiting, error) {
+func (s *System) Waiting(ctx context.Context) ([]jobs.Waiting, error) {
 	v, err := s.scheduler.Ask(ctx, scheduler.Waits{}).Await(ctx)
 	if err != nil {
 		return nil, err
 	}
-	list := v.([]entropy.Waiting)
+	list := v.([]jobs.Waiting)
 	queued := int64(0)
 	for i := range list {
 		queued += list[i].Jobs
@@ -110,16 +113,16 @@ func (s *System) Waiting(ctx context.Context) ([]entropy.Waiting, error) {
 	blocked := min(s.graph.blocked(), scheduled)
 	add := func(n int64, state entropy.State, code, text string) {
 		if n > 0 {
-			list = append(list, entropy.Waiting{Jobs: n, State: state, Hurdle: entropy.Hurdle{Code: code, Text: text}})
+			list = append(list, jobs.Waiting{Jobs: n, State: state, Hurdle: jobs.Hurdle{Code: code, Text: text}})
 		}
 	}
-	add(pending-queued, entropy.Pending, entropy.HurdleHeld, "held until released")
-	add(blocked, entropy.Scheduled, entropy.HurdleDependency, "waiting for other jobs to finish")
-	add(scheduled-blocked, entropy.Scheduled, entropy.HurdleNotBefore, "waiting for their start time, or sleeping")
-	add(retrying, entropy.Retrying, entropy.HurdleBackoff, "waiting to be retried after a failed or lost attempt")
+	add(pending-queued, entropy.Pending, jobs.HurdleHeld, "held until released")
+	add(blocked, entropy.Scheduled, jobs.HurdleDependency, "waiting for other jobs to finish")
+	add(scheduled-blocked, entropy.Scheduled, jobs.HurdleNotBefore, "waiting for their start time, or sleeping")
+	add(retrying, entropy.Retrying, jobs.HurdleBackoff, "waiting to be retried after a failed or lost attempt")
 	for _, r := range s.lazyArrays.all() {
-		add(int64(r.array.Unmade()), r.state(), entropy.HurdleDependency, behindMembers)
+		add(int64(r.array.Unmade()), r.state(), jobs.HurdleDependency, behindMembers)
 	}
-	slices.SortStableFunc(list, func(a, b entropy.Waiting) int { return cmp.Compare(b.Jobs, a.Jobs) })
+	slices.SortStableFunc(list, func(a, b jobs.Waiting) int { return cmp.Compare(b.Jobs, a.Jobs) })
 	return list, nil
 }

@@ -8,6 +8,10 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 func (noUploads) Trash([]string) error                    { return nil }
@@ -16,7 +20,7 @@ func (noUploads) RemoveLogs([]entropy.AssignmentID) error { return nil }
 // inLimitedLab runs a test in which the tenant ann may store 10,000 bytes.
 func inLimitedLab(t *testing.T, test func(*lab)) {
 	inLabWith(t, func(l *lab) { l.configure = func(c *actors.Config) { c.Disk = noUploads{} } }, func(l *lab) {
-		l.limit("ann", entropy.TenantPolicy{MaxDisk: 10_000 * entropy.Unit})
+		l.limit("ann", service.TenantPolicy{MaxDisk: 10_000 * entropy.Unit})
 		test(l)
 	})
 }
@@ -59,7 +63,7 @@ func TestStorageCountsMessages(t *testing.T) {
 			l.t.Fatal(err)
 		}
 		l.wantStored(0, 0)
-		_, err = l.sys.Receive(l.t.Context(), entropy.MailQuery{JobID: id})
+		_, err = l.sys.Receive(l.t.Context(), jobs.MailQuery{JobID: id})
 		l.wantCode(err, entropy.CodeConflict)
 	})
 }
@@ -81,8 +85,8 @@ func TestStorageCountsRecords(t *testing.T) {
 		l.wantStored(8000, 8600)
 		w := l.worker("w1")
 		h := w.run()
-		c := entropy.Completion{JobID: h.JobID, AssignmentID: h.AssignmentID, Outcome: entropy.OutcomeSucceeded, Result: []byte(jsonOfSize(4096 + 5000))}
-		if _, err := l.sys.Complete(w.ctx, entropy.CompleteRequest{Incarnation: w.incarnation, Items: []entropy.Completion{c}}); err != nil {
+		c := jobs.Completion{JobID: h.JobID, AssignmentID: h.AssignmentID, Outcome: jobs.OutcomeSucceeded, Result: []byte(jsonOfSize(4096 + 5000))}
+		if _, err := l.sys.Complete(w.ctx, jobs.CompleteRequest{Incarnation: w.incarnation, Items: []jobs.Completion{c}}); err != nil {
 			l.t.Fatal(err)
 		}
 		l.wantStored(13_000, 13_600)
@@ -100,7 +104,7 @@ func TestStorageCountsLinesAndActions(t *testing.T) {
 		l.wantCode(lines("few", 4), "")
 		l.wantStored(4000, 4000)
 
-		ctx := entropy.WithPrincipal(l.t.Context(), entropy.Principal{Role: entropy.RolePerson, Name: "ann", Level: entropy.RoleUser, Tenant: "ann"})
+		ctx := core.WithPrincipal(l.t.Context(), core.Principal{Role: core.RolePerson, Name: "ann", Level: core.RoleUser, Tenant: "ann"})
 		request := func(id string) error {
 			envelope := `{"id":"` + id + `","event_type":"action.requested","attrs":{"command":"ship","args":{"a":` + jsonOfSize(8096) + `}}}`
 			_, err := l.sys.RequestAction(ctx, entropy.ActionRequest{Envelope: []byte(envelope)})
@@ -109,7 +113,7 @@ func TestStorageCountsLinesAndActions(t *testing.T) {
 		l.wantCode(request("a"), "")
 		l.wantCode(request("b"), entropy.CodeTooLarge)
 		l.wantStored(8000, 8400)
-		_, err := l.sys.SetAction(ctx, "a", entropy.ActionCancel, entropy.Operation{})
+		_, err := l.sys.SetAction(ctx, "a", actions.ActionCancel, entropy.Operation{})
 		l.wantCode(err, "")
 		if u, err := l.sys.DiskUsage(ctx, ""); err != nil || u.Total != 4000 || u.Unpruned < 4000 {
 			l.t.Errorf("after the action has ended: %+v, %v", u, err)
@@ -147,7 +151,7 @@ func TestLogsStayUnlessTheirDeletionIsRecorded(t *testing.T) {
 			l.journal.readOnly = readOnly
 			l.journal.mu.Unlock()
 			if !readOnly {
-				l.journal.set(func(entropy.Change) error { return entropy.Errorf(entropy.CodeDiskFull, "the disk is full") })
+				l.journal.set(func(core.Change) error { return entropy.Errorf(entropy.CodeDiskFull, "the disk is full") })
 			}
 			if _, err := l.sys.DeleteFiles(l.t.Context(), id); err == nil {
 				l.t.Errorf("the files were deleted; the journal is read-only: %t", readOnly)

@@ -24,9 +24,12 @@ import (
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 	"github.com/entropy-fabric/entropy/actors/tunnel"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
-// System runs the control plane's actors. It implements entropy.Service and entropy.WorkerService. All methods are
+// System runs the control plane's actors. It implements entropy.Service and service.WorkerService. All methods are
 // safe for concurrent use.
 type System struct {
 	parts
@@ -75,10 +78,10 @@ type System struct {
 	roomWaits   roomWaits
 	bell        *bell.Bell
 	tunnels     *tunnel.Broker
-	gossip      atomic.Pointer[entropy.Gossip]
+	gossip      atomic.Pointer[core.Gossip]
 
 	saved *savedLiveness
-	away  []entropy.Absence // the control plane's downtimes before this start
+	away  []jobs.Absence // the control plane's downtimes before this start
 
 	stop    context.CancelFunc
 	stopped sync.WaitGroup
@@ -87,13 +90,13 @@ type System struct {
 }
 
 var (
-	_ entropy.Service             = (*System)(nil)
-	_ entropy.WorkerService       = (*System)(nil)
-	_ entropy.ActorService        = (*System)(nil)
-	_ entropy.BlobResumer         = (*System)(nil)
-	_ entropy.Editor              = (*System)(nil)
-	_ entropy.DiskService         = (*System)(nil)
-	_ entropy.ResultWorkerService = (*System)(nil)
+	_ entropy.Service          = (*System)(nil)
+	_ service.WorkerService    = (*System)(nil)
+	_ jobs.ActorService        = (*System)(nil)
+	_ jobs.BlobResumer         = (*System)(nil)
+	_ jobs.Editor              = (*System)(nil)
+	_ service.DiskService      = (*System)(nil)
+	_ jobs.ResultWorkerService = (*System)(nil)
 )
 
 // sessions are the workers' actors.
@@ -296,7 +299,7 @@ func (s *System) spawn() (err error) {
 
 // wakeJob asks a job to check its timers and deadlines.
 func (s *System) wakeJob(id entropy.JobID) {
-	s.jobs.Tell(string(id), &job.Command{Cmd: entropy.Wake{}})
+	s.jobs.Tell(string(id), &job.Command{Cmd: jobs.Wake{}})
 }
 
 // loadPlan reads the scheduler's initial state.
@@ -361,7 +364,7 @@ func (s *System) recover(ctx context.Context, l Liveness) error {
 		}
 		s.jobs.Tell(string(j.ID), revive)
 		if j.Spec.Actor && s.cfg.TakenOver[j.Lease.AssignmentID] { // a restore may have lost children that it waits for
-			s.jobs.Tell(string(j.ID), &job.Command{Cmd: entropy.Requeue{Restored: true,
+			s.jobs.Tell(string(j.ID), &job.Command{Cmd: jobs.Requeue{Restored: true,
 				Message: "because a restore or promotion may have lost its messages and children"}})
 		}
 		return nil
@@ -369,7 +372,7 @@ func (s *System) recover(ctx context.Context, l Liveness) error {
 }
 
 // session returns the actor of a worker, starting it if necessary. w is the worker's state, or nil if unknown.
-func (s *System) session(id entropy.WorkerID, w *entropy.Worker, heard time.Duration) (es.Ref, error) {
+func (s *System) session(id entropy.WorkerID, w *jobs.Worker, heard time.Duration) (es.Ref, error) {
 	s.sessions.mu.Lock()
 	defer s.sessions.mu.Unlock()
 	if ref, ok := s.sessions.refs[id]; ok {
@@ -379,7 +382,7 @@ func (s *System) session(id entropy.WorkerID, w *entropy.Worker, heard time.Dura
 		return es.Ref{}, bell.Stopping()
 	}
 	if w == nil {
-		w = &entropy.Worker{ID: id}
+		w = &jobs.Worker{ID: id}
 	}
 	ref, err := s.host.Spawn("worker-"+string(id), func() es.Actor { return fleet.NewSession(s.sessions.cfg, w, heard) })
 	if err == nil {

@@ -14,6 +14,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
 
@@ -116,7 +118,7 @@ func (l *lab) pass(d time.Duration) {
 type node struct {
 	l           *lab
 	ctx         context.Context
-	reg         entropy.Registration
+	reg         jobs.Registration
 	incarnation uint64
 	claims      uint64
 	beats       uint64
@@ -124,13 +126,13 @@ type node struct {
 }
 
 func (l *lab) worker(name string) *node {
-	n := &node{l: l, reg: entropy.Registration{KeyHash: "key-" + name, BootID: "boot-1", SpoolID: "spool", Hostname: name, Slots: 4}}
-	n.ctx = entropy.WithPrincipal(context.Background(), entropy.Principal{Role: entropy.RoleWorker, Name: name, KeyHash: n.reg.KeyHash})
+	n := &node{l: l, reg: jobs.Registration{KeyHash: "key-" + name, BootID: "boot-1", SpoolID: "spool", Hostname: name, Slots: 4}}
+	n.ctx = core.WithPrincipal(context.Background(), core.Principal{Role: core.RoleWorker, Name: name, KeyHash: n.reg.KeyHash})
 	n.register()
 	return n
 }
 
-func (n *node) register() entropy.Registered {
+func (n *node) register() jobs.Registered {
 	n.l.t.Helper()
 	n.reg.Nonce, n.reg.Inventory = entropy.NewID(), n.held
 	r, err := n.l.sys.Register(n.ctx, n.reg)
@@ -141,10 +143,10 @@ func (n *node) register() entropy.Registered {
 	return r
 }
 
-func (n *node) claim(want int) []entropy.Assignment {
+func (n *node) claim(want int) []jobs.Assignment {
 	n.l.t.Helper()
 	n.claims++
-	r, err := n.l.sys.Claim(n.ctx, entropy.ClaimRequest{Incarnation: n.incarnation, ClaimSeq: n.claims, Want: want, Wait: entropy.Duration(time.Second)})
+	r, err := n.l.sys.Claim(n.ctx, jobs.ClaimRequest{Incarnation: n.incarnation, ClaimSeq: n.claims, Want: want, Wait: entropy.Duration(time.Second)})
 	if err != nil {
 		n.l.t.Fatal(err)
 	}
@@ -167,7 +169,7 @@ func (n *node) run() entropy.Held {
 }
 
 func (n *node) ack(h entropy.Held) error {
-	r, err := n.l.sys.Ack(n.ctx, entropy.AckRequest{Incarnation: n.incarnation, Items: []entropy.Held{h}})
+	r, err := n.l.sys.Ack(n.ctx, jobs.AckRequest{Incarnation: n.incarnation, Items: []entropy.Held{h}})
 	if err != nil {
 		return err
 	}
@@ -177,10 +179,10 @@ func (n *node) ack(h entropy.Held) error {
 	return nil
 }
 
-func (n *node) beat() entropy.Directives {
+func (n *node) beat() jobs.Directives {
 	n.l.t.Helper()
 	n.beats++
-	r, err := n.l.sys.Heartbeat(n.ctx, entropy.Heartbeat{Incarnation: n.incarnation, Seq: n.beats, Held: n.held})
+	r, err := n.l.sys.Heartbeat(n.ctx, jobs.Heartbeat{Incarnation: n.incarnation, Seq: n.beats, Held: n.held})
 	if err != nil {
 		n.l.t.Fatal(err)
 	}
@@ -196,13 +198,13 @@ func (n *node) live(d time.Duration) {
 	}
 }
 
-func (n *node) complete(h entropy.Held, outcome entropy.Outcome) entropy.CompletionReply {
+func (n *node) complete(h entropy.Held, outcome jobs.Outcome) jobs.CompletionReply {
 	n.l.t.Helper()
 	exit := 0
-	if outcome == entropy.OutcomeFailed {
+	if outcome == jobs.OutcomeFailed {
 		exit = 1
 	}
-	r, err := n.l.sys.Complete(n.ctx, entropy.CompleteRequest{Incarnation: n.incarnation, Items: []entropy.Completion{{
+	r, err := n.l.sys.Complete(n.ctx, jobs.CompleteRequest{Incarnation: n.incarnation, Items: []jobs.Completion{{
 		JobID: h.JobID, AssignmentID: h.AssignmentID, SpoolID: "spool", CompletionSeq: 1, Outcome: outcome, ExitCode: &exit, Reason: entropy.ReasonExit}}})
 	if err != nil {
 		n.l.t.Fatal(err)
@@ -218,11 +220,11 @@ func TestLifeOfAJob(t *testing.T) {
 		w := l.worker("w1")
 		h := w.run()
 		l.want(id, entropy.Running)
-		if r := w.complete(h, entropy.OutcomeSucceeded); r.Verdict != entropy.VerdictAccepted || r.Repeat {
+		if r := w.complete(h, jobs.OutcomeSucceeded); r.Verdict != jobs.VerdictAccepted || r.Repeat {
 			t.Fatalf("completion: %+v", r)
 		}
 		j := l.want(id, entropy.Succeeded)
-		if r := w.complete(h, entropy.OutcomeFailed); r.Verdict != entropy.VerdictAccepted || !r.Repeat {
+		if r := w.complete(h, jobs.OutcomeFailed); r.Verdict != jobs.VerdictAccepted || !r.Repeat {
 			t.Fatalf("repeat: %+v", r)
 		}
 		if l.job(id).Version != j.Version {
@@ -249,10 +251,10 @@ func TestLostAndRetried(t *testing.T) {
 		}
 		l.pass(2 * time.Second)
 		h2 := w2.run()
-		if r := w1.complete(h1, entropy.OutcomeSucceeded); r.Verdict != entropy.VerdictSuperseded {
+		if r := w1.complete(h1, jobs.OutcomeSucceeded); r.Verdict != jobs.VerdictSuperseded {
 			t.Errorf("stale completion: %+v", r)
 		}
-		if r := w2.complete(h2, entropy.OutcomeSucceeded); r.Verdict != entropy.VerdictAccepted {
+		if r := w2.complete(h2, jobs.OutcomeSucceeded); r.Verdict != jobs.VerdictAccepted {
 			t.Errorf("completion: %+v", r)
 		}
 		l.want(id, entropy.Succeeded)
@@ -274,7 +276,7 @@ func TestReattached(t *testing.T) {
 		if j.Losses != 0 || j.Lease.AssignmentID != h.AssignmentID || j.Attempts[0].Reattached != 1 {
 			t.Errorf("after reattachment: %+v", j)
 		}
-		if r := w.complete(h, entropy.OutcomeSucceeded); r.Verdict != entropy.VerdictAccepted {
+		if r := w.complete(h, jobs.OutcomeSucceeded); r.Verdict != jobs.VerdictAccepted {
 			t.Errorf("completion: %+v", r)
 		}
 	})
@@ -318,7 +320,7 @@ func TestControlRestart(t *testing.T) {
 		if s := l.job(gone).State; s != entropy.Retrying && s != entropy.Pending {
 			t.Errorf("the job of the vanished worker is %s", s)
 		}
-		if r := w1.complete(h, entropy.OutcomeSucceeded); r.Verdict != entropy.VerdictAccepted {
+		if r := w1.complete(h, jobs.OutcomeSucceeded); r.Verdict != jobs.VerdictAccepted {
 			t.Errorf("completion: %+v", r)
 		}
 	})
@@ -404,9 +406,9 @@ func TestCancelRunning(t *testing.T) {
 		w := l.worker("w1")
 		h := w.run()
 		known := w.beat()
-		polled := make(chan entropy.Directives, 1)
+		polled := make(chan jobs.Directives, 1)
 		go func() {
-			d, _ := l.sys.Directives(w.ctx, entropy.DirectivesRequest{Incarnation: w.incarnation, Known: known.Version, Wait: entropy.Duration(30 * time.Second)})
+			d, _ := l.sys.Directives(w.ctx, jobs.DirectivesRequest{Incarnation: w.incarnation, Known: known.Version, Wait: entropy.Duration(30 * time.Second)})
 			polled <- d
 		}()
 		synctest.Wait()
@@ -419,7 +421,7 @@ func TestCancelRunning(t *testing.T) {
 		if j := l.want(id, entropy.Running); !j.CancelRequested {
 			t.Error("no cancel request on record")
 		}
-		w.complete(h, entropy.OutcomeStopped)
+		w.complete(h, jobs.OutcomeStopped)
 		l.want(id, entropy.Canceled)
 	})
 }
@@ -437,14 +439,14 @@ func TestReboot(t *testing.T) {
 		done.Spooled = true
 		w.reg.BootID, w.held = "boot-2", []entropy.Held{done}
 		r := w.register()
-		if len(r.Held) != 1 || r.Held[0].Verdict != entropy.VerdictReport || r.Incarnation != 2 {
+		if len(r.Held) != 1 || r.Held[0].Verdict != jobs.VerdictReport || r.Incarnation != 2 {
 			t.Errorf("registered %+v", r)
 		}
 		l.want(a, entropy.Running)
 		if j := l.want(b, entropy.Retrying); j.Attempts[0].End != entropy.EndLost {
 			t.Errorf("lost job %+v", j.Attempts)
 		}
-		w.complete(done, entropy.OutcomeSucceeded)
+		w.complete(done, jobs.OutcomeSucceeded)
 		l.want(a, entropy.Succeeded)
 	})
 }
@@ -475,7 +477,7 @@ func TestDiskFull(t *testing.T) {
 		w.run()
 		full := entropy.Errorf(entropy.CodeDiskFull, "full")
 		l.journal.mu.Lock()
-		l.journal.fail = func(entropy.Change) error { return full }
+		l.journal.fail = func(core.Change) error { return full }
 		l.journal.mu.Unlock()
 		l.pass(30 * time.Second)
 		l.want(id, entropy.Running)
@@ -498,7 +500,7 @@ func TestHeartbeatDoesNotWait(t *testing.T) {
 		l.journal.mu.Unlock()
 		drained := make(chan error, 1)
 		go func() {
-			_, err := l.sys.SetWorker(context.Background(), "w1", entropy.WorkerDrain, entropy.Operation{})
+			_, err := l.sys.SetWorker(context.Background(), "w1", jobs.WorkerDrain, entropy.Operation{})
 			drained <- err
 		}()
 		synctest.Wait()
@@ -545,7 +547,7 @@ func TestNoSuccessWithoutArtifacts(t *testing.T) {
 		w := l.worker("w1")
 		h := w.run()
 		hash := partOf([]byte("x")).SHA256
-		up := entropy.ArtifactUpload{JobID: id, AssignmentID: h.AssignmentID, SHA256: hash, Size: 1}
+		up := jobs.ArtifactUpload{JobID: id, AssignmentID: h.AssignmentID, SHA256: hash, Size: 1}
 		if _, err := l.sys.StageArtifact(w.ctx, up, strings.NewReader("x")); err != nil {
 			t.Fatal(err)
 		}
@@ -555,12 +557,12 @@ func TestNoSuccessWithoutArtifacts(t *testing.T) {
 		l.journal.mu.Unlock()
 		go func() { _, _ = l.sys.Prioritize(context.Background(), id, 1, entropy.Operation{}) }() // keeps the job's actor busy
 		synctest.Wait()
-		done := entropy.CompleteRequest{Incarnation: w.incarnation, Items: []entropy.Completion{{JobID: id, AssignmentID: h.AssignmentID,
-			Outcome: entropy.OutcomeSucceeded, Artifacts: []entropy.Artifact{{Name: "a", SHA256: hash, Size: 1}}}}}
+		done := jobs.CompleteRequest{Incarnation: w.incarnation, Items: []jobs.Completion{{JobID: id, AssignmentID: h.AssignmentID,
+			Outcome: jobs.OutcomeSucceeded, Artifacts: []entropy.Artifact{{Name: "a", SHA256: hash, Size: 1}}}}}
 		ctx, cancel := context.WithTimeout(w.ctx, time.Second)
 		defer cancel()
 		r, err := l.sys.Complete(ctx, done)
-		if err != nil || r[0].Verdict != entropy.VerdictRetry {
+		if err != nil || r[0].Verdict != jobs.VerdictRetry {
 			t.Fatalf("while the job does not answer: %+v, %v", r, err)
 		}
 		l.journal.mu.Lock()
@@ -568,7 +570,7 @@ func TestNoSuccessWithoutArtifacts(t *testing.T) {
 		l.journal.mu.Unlock()
 		close(hold)
 		l.want(id, entropy.Running)
-		if r, err = l.sys.Complete(w.ctx, done); err != nil || r[0].Verdict != entropy.VerdictAccepted {
+		if r, err = l.sys.Complete(w.ctx, done); err != nil || r[0].Verdict != jobs.VerdictAccepted {
 			t.Fatalf("again: %+v, %v", r, err)
 		}
 		l.want(id, entropy.Succeeded)

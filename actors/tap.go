@@ -9,6 +9,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
 	"github.com/entropy-fabric/entropy/actors/internal/failures"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -25,9 +28,9 @@ type tally struct {
 
 // counted lists the event types whose counters exist from startup, because an alert rule cannot compare against a
 // missing time series.
-var counted = append(slices.Clone(entropy.JobEventTypes), entropy.WorkerWentLost,
-	entropy.WorkerWasQuarantined, entropy.WorkerRestricted, entropy.WorkerUnrestricted,
-	entropy.ActionRequestedType, entropy.ActionSucceededType, entropy.ActionFailedType)
+var counted = append(slices.Clone(jobs.JobEventTypes), jobs.WorkerWentLost,
+	jobs.WorkerWasQuarantined, jobs.WorkerRestricted, jobs.WorkerUnrestricted,
+	actions.ActionRequestedType, actions.ActionSucceededType, actions.ActionFailedType)
 
 // longQueue is the queue length above which the actors of new jobs are evicted immediately.
 const longQueue = 20_000
@@ -36,7 +39,7 @@ func newTally(states map[entropy.State]int64) *tally {
 	return &tally{states: states, events: make(map[string]uint64)}
 }
 
-func (t *tally) addAll(batch []entropy.Change) {
+func (t *tally) addAll(batch []core.Change) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range batch {
@@ -45,7 +48,7 @@ func (t *tally) addAll(batch []entropy.Change) {
 	t.backlog.Store(t.states[entropy.Pending] > longQueue)
 }
 
-func (t *tally) add(ch *entropy.Change) {
+func (t *tally) add(ch *core.Change) {
 	for i := range ch.Events {
 		t.events[ch.Events[i].Type]++
 	}
@@ -85,13 +88,13 @@ func (s *System) Removed(jobs map[entropy.State]int64) {
 
 // onCommit is the journal's tap: the committer calls it with every committed batch, in order. It must not block,
 // except at startup, when it waits until the actors that it notifies exist.
-func (s *System) onCommit(batch []entropy.Change) {
+func (s *System) onCommit(batch []core.Change) {
 	<-s.spawned
 	var plan scheduler.Commit
 	var waking []wakeItem
 	var deps graphNews
 	var news treeNews
-	var acts []*entropy.Action
+	var acts []*actions.Action
 	needsMembers := false // an array may need more members
 	s.tally.addAll(batch)
 	for i := range batch {
@@ -99,21 +102,21 @@ func (s *System) onCommit(batch []entropy.Change) {
 		switch state := batch[i].State.(type) {
 		case *entropy.Job:
 			j = state
-		case *entropy.Worker:
+		case *jobs.Worker:
 			plan.Workers = append(plan.Workers, state)
 			continue
 		case *entropy.Policy:
 			s.followPolicy(state)
 			plan.Policy = state
 			continue
-		case *entropy.Action:
-			before, _ := batch[i].Before.(*entropy.Action)
+		case *actions.Action:
+			before, _ := batch[i].Before.(*actions.Action)
 			s.actions.ActionChanged(before, state)
 			s.disk.ActionChanged(before, state)
 			acts = append(acts, state)
 			continue
-		case *entropy.Array:
-			before, _ := batch[i].Before.(*entropy.Array)
+		case *jobs.Array:
+			before, _ := batch[i].Before.(*jobs.Array)
 			needsMembers = s.followArray(&deps, before, state) || needsMembers
 			continue
 		default:
@@ -158,7 +161,7 @@ func (s *System) followDocument(state any) {
 		s.kinds.KindChanged(state)
 	case *entropy.DeadLetter:
 		s.actions.LetterChanged(state)
-	case *entropy.Enrollment:
+	case *auth.Enrollment:
 		s.machines.EnrollmentChanged(state)
 	}
 }
@@ -213,17 +216,17 @@ func (s *System) judge(before, j *entropy.Job) {
 			continue // this member ended only because another one was lost
 		}
 		h.Counted = a.Counted
-		s.judgeHost(j, &entropy.Lease{AssignmentID: h.AssignmentID, WorkerID: h.WorkerID, GPUs: h.GPUs}, &h)
+		s.judgeHost(j, &jobs.Lease{AssignmentID: h.AssignmentID, WorkerID: h.WorkerID, GPUs: h.GPUs}, &h)
 	}
 }
 
 // judgeHost is judge for one worker, the holder of the given lease.
-func (s *System) judgeHost(j *entropy.Job, lease *entropy.Lease, a *entropy.Attempt) {
+func (s *System) judgeHost(j *entropy.Job, lease *jobs.Lease, a *entropy.Attempt) {
 	w := lease.WorkerID
 	switch {
 	case j.State == entropy.Succeeded:
 		s.registry.Judge(w, true, "")
-	case a != nil && a.AssignmentID == lease.AssignmentID && a.Counted == entropy.CountLoss && !j.ActorHeld():
+	case a != nil && a.AssignmentID == lease.AssignmentID && a.Counted == jobs.CountLoss && !j.ActorHeld():
 		s.registry.Judge(w, false, "job "+string(j.ID)+" was lost on it")
 	}
 }

@@ -8,19 +8,21 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // loadGPUTime adds each tenant's GPU time for this week to spent. It skips live leases, which the planner counts
 // itself.
 func (s *System) loadGPUTime(ctx context.Context, spent map[string]time.Duration) error {
-	week := entropy.WeekOf(s.clock.Now())
+	week := service.WeekOf(s.clock.Now())
 	return s.cfg.Journal.EachPast(ctx, week, true, func(j *entropy.Job) error {
 		for i := range j.Attempts {
 			if j.Lease != nil && j.Lease.AssignmentID == j.Attempts[i].AssignmentID {
 				continue
 			}
 			for _, a := range j.Attempts[i].PerHost() {
-				gpus, from := a.Resources[entropy.ResourceGPU], a.AssignedAt
+				gpus, from := a.Resources[jobs.ResourceGPU], a.AssignedAt
 				if gpus == 0 || a.EndedAt == nil || !a.EndedAt.After(week) {
 					continue
 				}
@@ -35,12 +37,12 @@ func (s *System) loadGPUTime(ctx context.Context, spent map[string]time.Duration
 }
 
 // Tenants returns the tenants that have a policy or any current usage, sorted by name.
-func (s *System) Tenants(ctx context.Context) ([]entropy.TenantInfo, error) {
+func (s *System) Tenants(ctx context.Context) ([]service.TenantInfo, error) {
 	v, err := s.scheduler.Ask(ctx, scheduler.Uses{}).Await(ctx)
 	if err != nil {
 		return nil, err
 	}
-	uses, policy := v.(map[string]entropy.TenantUse), s.policy.Load()
+	uses, policy := v.(map[string]service.TenantUse), s.policy.Load()
 	for tenant, n := range s.gate.Queued.Counts() {
 		u := uses[tenant]
 		u.Queued = n
@@ -49,12 +51,12 @@ func (s *System) Tenants(ctx context.Context) ([]entropy.TenantInfo, error) {
 	if err := s.disk.Describe(ctx, uses); err != nil {
 		return nil, err
 	}
-	maps.DeleteFunc(uses, func(_ string, u entropy.TenantUse) bool { return u == entropy.TenantUse{} })
+	maps.DeleteFunc(uses, func(_ string, u service.TenantUse) bool { return u == service.TenantUse{} })
 	names := slices.AppendSeq(slices.Collect(maps.Keys(uses)), maps.Keys(policy.Tenants))
 	slices.Sort(names)
-	list := make([]entropy.TenantInfo, 0, len(names))
+	list := make([]service.TenantInfo, 0, len(names))
 	for _, name := range slices.Compact(names) {
-		list = append(list, entropy.TenantInfo{Name: name, TenantPolicy: policy.Tenants[name], Use: uses[name]})
+		list = append(list, service.TenantInfo{Name: name, TenantPolicy: policy.Tenants[name], Use: uses[name]})
 	}
 	return list, nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/mail"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // TreeJournal is an optional extension of [Journal] that actor jobs require.
@@ -32,10 +33,10 @@ func (noTrees) JobEvents(context.Context, entropy.JobID, uint64, uint64) ([]entr
 // use.
 type trees struct {
 	mu      sync.Mutex
-	lineage map[entropy.JobID]*entropy.Lineage // the ancestors of each unfinished descendant
-	below   map[entropy.JobID]*family          // by actor, for those with unfinished descendants
-	leased  map[entropy.JobID]bool             // actors with a lease
-	sizes   map[entropy.JobID]*treeSize        // cached number of jobs in each tree, by its root
+	lineage map[entropy.JobID]*jobs.Lineage // the ancestors of each unfinished descendant
+	below   map[entropy.JobID]*family       // by actor, for those with unfinished descendants
+	leased  map[entropy.JobID]bool          // actors with a lease
+	sizes   map[entropy.JobID]*treeSize     // cached number of jobs in each tree, by its root
 }
 
 // family is the unfinished descendants of one actor.
@@ -52,7 +53,7 @@ type treeNews struct {
 
 func (s *System) loadTrees(ctx context.Context) error {
 	t := &s.trees
-	t.lineage, t.below = map[entropy.JobID]*entropy.Lineage{}, map[entropy.JobID]*family{}
+	t.lineage, t.below = map[entropy.JobID]*jobs.Lineage{}, map[entropy.JobID]*family{}
 	t.leased, t.sizes = map[entropy.JobID]bool{}, map[entropy.JobID]*treeSize{}
 	return s.treeJournal.EachDescendant(ctx, func(j *entropy.Job) error {
 		t.add(j, new(treeNews))
@@ -188,7 +189,7 @@ func (t *trees) withLineage(j *entropy.Job) *entropy.Job {
 }
 
 // markHeld tells a registering worker which of its assignments belong to job trees.
-func (t *trees) markHeld(inventory []entropy.Held, verdicts []entropy.HeldVerdict) []entropy.HeldVerdict {
+func (t *trees) markHeld(inventory []entropy.Held, verdicts []jobs.HeldVerdict) []jobs.HeldVerdict {
 	inTree := map[entropy.AssignmentID]bool{}
 	t.mu.Lock()
 	for _, h := range inventory {

@@ -10,12 +10,14 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // actorWorker is a worker that can run actors.
 func (l *lab) actorWorker(slots int) *node {
 	n := l.worker("w")
-	n.reg.Labels, n.reg.Slots = map[string]string{entropy.LabelActors: "yes"}, slots
+	n.reg.Labels, n.reg.Slots = map[string]string{jobs.LabelActors: "yes"}, slots
 	n.register()
 	return n
 }
@@ -23,7 +25,7 @@ func (l *lab) actorWorker(slots int) *node {
 // tokenOf returns a context for calls that the running job h makes itself, such as submitting a child. The context
 // authenticates the caller as that job, with the assignment ID of its attempt as the token.
 func tokenOf(h entropy.Held) context.Context {
-	return entropy.WithPrincipal(context.Background(), entropy.Principal{Role: entropy.RoleJob, Name: string(h.JobID), Token: string(h.AssignmentID)})
+	return core.WithPrincipal(context.Background(), core.Principal{Role: core.RoleJob, Name: string(h.JobID), Token: string(h.AssignmentID)})
 }
 
 func (l *lab) spawn(ctx context.Context, spec entropy.JobSpec) (entropy.JobID, error) {
@@ -43,7 +45,7 @@ func (l *lab) child(ctx context.Context, spec entropy.JobSpec) entropy.JobID {
 }
 
 func (l *lab) send(to entropy.JobID, body, key string) (uint64, error) {
-	sent, err := l.sys.Send(context.Background(), to, entropy.Outgoing{Body: json.RawMessage(body), Key: key})
+	sent, err := l.sys.Send(context.Background(), to, jobs.Outgoing{Body: json.RawMessage(body), Key: key})
 	return sent.Number, err
 }
 
@@ -56,10 +58,10 @@ func TestCancelDescendsAfterARestart(t *testing.T) {
 		l.child(tokenOf(w.run()), entropy.JobSpec{Actor: true})
 		middle := w.run()
 		leaf := l.child(tokenOf(middle), entropy.JobSpec{})
-		w.complete(middle, entropy.OutcomeSucceeded)
+		w.complete(middle, jobs.OutcomeSucceeded)
 		l.want(leaf, entropy.Pending)
 
-		l.journal.set(func(c entropy.Change) error {
+		l.journal.set(func(c core.Change) error {
 			if c.Entity == "job:"+string(leaf) {
 				return entropy.Errorf(entropy.CodeDiskFull, "full")
 			}
@@ -81,7 +83,7 @@ func TestChildrenOfOrdinaryJobs(t *testing.T) {
 		w := l.actorWorker(1)
 		parent := l.submit(entropy.JobSpec{})
 		h := w.run()
-		child := l.child(entropy.WithSpawner(context.Background(), entropy.Spawner{JobID: parent, AssignmentID: h.AssignmentID}), entropy.JobSpec{})
+		child := l.child(jobs.WithSpawner(context.Background(), jobs.Spawner{JobID: parent, AssignmentID: h.AssignmentID}), entropy.JobSpec{})
 		synctest.Wait()
 		x, err := l.sys.Explain(context.Background(), child)
 		if text := fmt.Sprint(x); err != nil || !strings.Contains(text, "deadlock") || !strings.Contains(text, "--actor") {
@@ -89,7 +91,7 @@ func TestChildrenOfOrdinaryJobs(t *testing.T) {
 		}
 		_, err = l.sys.Cancel(context.Background(), parent, entropy.Operation{})
 		l.wantCode(err, "")
-		w.complete(h, entropy.OutcomeStopped)
+		w.complete(h, jobs.OutcomeStopped)
 		l.want(parent, entropy.Canceled)
 		if j := l.want(child, entropy.Pending); j.Parent() != parent || j.Ancestors() != nil {
 			t.Errorf("the child's lineage is %+v", j.Lineage)
@@ -106,7 +108,7 @@ func TestChildrenHaveNoMoreThanTheirParent(t *testing.T) {
 			_, err := l.spawn(token, spec)
 			l.wantCode(err, entropy.CodeForbidden)
 		}
-		for range entropy.MaxDepth {
+		for range jobs.MaxDepth {
 			if j := l.job(l.child(token, entropy.JobSpec{Actor: true})); j.TenantName() != "blue" {
 				t.Fatalf("the child's tenant is %s", j.TenantName())
 			}
@@ -149,7 +151,7 @@ func TestMailOutlivesAttempts(t *testing.T) {
 		w.register()
 		second := tokenOf(w.run())
 		for after, want := range []string{"123", "23", "3", ""} {
-			page, err := l.sys.Receive(second, entropy.MailQuery{JobID: id, After: new(uint64(after))})
+			page, err := l.sys.Receive(second, jobs.MailQuery{JobID: id, After: new(uint64(after))})
 			got := ""
 			for _, m := range page.Messages {
 				got += string(m.Body)
@@ -162,20 +164,20 @@ func TestMailOutlivesAttempts(t *testing.T) {
 		version := l.job(id).Version
 		_, err = l.spawn(first, entropy.JobSpec{})
 		l.wantCode(err, entropy.CodeSuperseded)
-		l.wantCode(l.sys.Reply(first, id, 1, entropy.MailReply{Body: json.RawMessage("0")}), entropy.CodeSuperseded)
-		l.wantCode(l.sys.DoneWithMail(first, id, entropy.MailDone{Through: 3}), entropy.CodeSuperseded)
+		l.wantCode(l.sys.Reply(first, id, 1, jobs.MailReply{Body: json.RawMessage("0")}), entropy.CodeSuperseded)
+		l.wantCode(l.sys.DoneWithMail(first, id, jobs.MailDone{Through: 3}), entropy.CodeSuperseded)
 		if l.job(id).Version != version {
 			t.Error("a superseded attempt changed the job")
 		}
 
 		for _, body := range []string{`"first"`, `"second"`} {
-			l.wantCode(l.sys.Reply(second, id, 3, entropy.MailReply{Body: json.RawMessage(body)}), "")
+			l.wantCode(l.sys.Reply(second, id, 3, jobs.MailReply{Body: json.RawMessage(body)}), "")
 		}
 		if reply, err := l.sys.AwaitReply(ctx, id, 3, 0); string(reply.Body) != `"first"` {
 			t.Errorf("the reply is %s, %v", reply.Body, err)
 		}
-		l.wantCode(l.sys.DoneWithMail(second, id, entropy.MailDone{Through: 2}), "")
-		_, err = l.sys.Receive(second, entropy.MailQuery{JobID: id, After: new(uint64(1))})
+		l.wantCode(l.sys.DoneWithMail(second, id, jobs.MailDone{Through: 2}), "")
+		_, err = l.sys.Receive(second, jobs.MailQuery{JobID: id, After: new(uint64(1))})
 		l.wantCode(err, entropy.CodeConflict)
 	})
 }
@@ -188,19 +190,19 @@ func TestMailboxLimits(t *testing.T) {
 		_, err := l.send(l.submit(entropy.JobSpec{}), "1", "")
 		l.wantCode(err, entropy.CodeInvalid)
 		for body, code := range map[string]entropy.Code{"": entropy.CodeInvalid, "1 2": entropy.CodeInvalid, "\"\xff\"": entropy.CodeInvalid,
-			`"` + strings.Repeat("x", entropy.MaxMailBody-1) + `"`: entropy.CodeTooLarge} {
+			`"` + strings.Repeat("x", jobs.MaxMailBody-1) + `"`: entropy.CodeTooLarge} {
 			_, err = l.send(id, body, "")
 			l.wantCode(err, code)
 		}
-		for range entropy.MaxMailbox {
+		for range jobs.MaxMailbox {
 			_, err = l.send(id, "1", "")
 			l.wantCode(err, "")
 		}
 		l.crash()
 		_, err = l.send(id, "1", "")
 		l.wantCode(err, entropy.CodeConflict)
-		l.wantCode(l.sys.DoneWithMail(tokenOf(h), id, entropy.MailDone{Through: 1}), "")
-		if number, err := l.send(id, "1", ""); number != entropy.MaxMailbox+1 {
+		l.wantCode(l.sys.DoneWithMail(tokenOf(h), id, jobs.MailDone{Through: 1}), "")
+		if number, err := l.send(id, "1", ""); number != jobs.MaxMailbox+1 {
 			t.Errorf("after room was made: message %d, %v", number, err)
 		}
 	})
@@ -226,12 +228,12 @@ func TestRepeatedSignalOrder(t *testing.T) {
 	inLab(t, func(l *lab) {
 		w := l.actorWorker(1)
 		id := l.submit(entropy.JobSpec{})
-		signal := func() error { return l.sys.Signal(context.Background(), id, entropy.SignalRequest{Signal: "usr1"}) }
+		signal := func() error { return l.sys.Signal(context.Background(), id, jobs.SignalRequest{Signal: "usr1"}) }
 		l.wantCode(signal(), entropy.CodeConflict) // a signal for a job that is not running is refused, not queued
 		w.run()
 		done := make(chan error)
 		go func() { done <- signal() }()
-		reply, err := l.sys.TunnelOrders(w.ctx, entropy.TunnelPoll{Wait: entropy.Duration(time.Second)})
+		reply, err := l.sys.TunnelOrders(w.ctx, jobs.TunnelPoll{Wait: entropy.Duration(time.Second)})
 		if err != nil || len(reply.Orders) != 1 || reply.Orders[0].Signal != "SIGUSR1" {
 			t.Fatalf("the orders are %+v, %v", reply, err)
 		}

@@ -12,15 +12,18 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 var (
-	_ entropy.TunnelService       = (*System)(nil)
-	_ entropy.TunnelWorkerService = (*System)(nil)
+	_ jobs.TunnelService       = (*System)(nil)
+	_ jobs.TunnelWorkerService = (*System)(nil)
 )
 
-// OpenTunnel implements entropy.TunnelService.
-func (s *System) OpenTunnel(ctx context.Context, r entropy.TunnelRequest) (io.ReadWriteCloser, error) {
+// OpenTunnel implements jobs.TunnelService.
+func (s *System) OpenTunnel(ctx context.Context, r jobs.TunnelRequest) (io.ReadWriteCloser, error) {
 	if r.Exec != nil {
 		return s.openExec(ctx, r.JobID, r.Exec)
 	}
@@ -31,20 +34,20 @@ func (s *System) OpenTunnel(ctx context.Context, r entropy.TunnelRequest) (io.Re
 	if err != nil {
 		return nil, err
 	}
-	if w, ok := s.registry.Info(t.WorkerID); ok && w.Labels[entropy.LabelConsole] == "" && !s.tunnels.Polled(t.WorkerID) {
+	if w, ok := s.registry.Info(t.WorkerID); ok && w.Labels[jobs.LabelConsole] == "" && !s.tunnels.Polled(t.WorkerID) {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "worker %s runs release %s, which does not support tunnels", t.WorkerID, w.AgentVersion).
 			WithHint("upgrade the worker; its jobs keep running during the upgrade")
 	}
 	if t.End != "" { // the worker may be dormant by now; wake it by ending its long poll for jobs
 		s.scheduler.Tell(scheduler.Withdraw{Worker: t.WorkerID})
 	}
-	return s.tunnels.Open(ctx, t.WorkerID, entropy.TunnelOrder{JobID: r.JobID, AssignmentID: t.AssignmentID, Port: r.Port})
+	return s.tunnels.Open(ctx, t.WorkerID, jobs.TunnelOrder{JobID: r.JobID, AssignmentID: t.AssignmentID, Port: r.Port})
 }
 
 // awaitAttempt returns the newest started attempt that matches r, waiting for one if necessary. Port forwarding
 // needs a running attempt, but the output streams may still be drained after it ends.
-func (s *System) awaitAttempt(ctx context.Context, r entropy.TunnelRequest) (*entropy.Attempt, error) {
-	limited, cancel := context.WithTimeout(ctx, min(r.Wait, entropy.MaxWait))
+func (s *System) awaitAttempt(ctx context.Context, r jobs.TunnelRequest) (*entropy.Attempt, error) {
+	limited, cancel := context.WithTimeout(ctx, min(r.Wait, service.MaxWait))
 	defer cancel()
 	var j *entropy.Job
 	var t *entropy.Attempt
@@ -71,17 +74,17 @@ func (s *System) awaitAttempt(ctx context.Context, r entropy.TunnelRequest) (*en
 		WithHint("see why: entropy explain %s", j.ID)
 }
 
-// TunnelOrders implements entropy.TunnelWorkerService.
-func (s *System) TunnelOrders(ctx context.Context, q entropy.TunnelPoll) (entropy.TunnelOrders, error) {
+// TunnelOrders implements jobs.TunnelWorkerService.
+func (s *System) TunnelOrders(ctx context.Context, q jobs.TunnelPoll) (jobs.TunnelOrders, error) {
 	if len(q.Abandoned) > entropy.MaxBatch {
-		return entropy.TunnelOrders{}, entropy.Errorf(entropy.CodeTooLarge, "%d abandoned jobs, at most %d are allowed", len(q.Abandoned), entropy.MaxBatch)
+		return jobs.TunnelOrders{}, entropy.Errorf(entropy.CodeTooLarge, "%d abandoned jobs, at most %d are allowed", len(q.Abandoned), entropy.MaxBatch)
 	}
 	for _, h := range q.Abandoned {
 		if err := s.jobs.MayAccept(ctx, h.JobID, h.AssignmentID); err != nil {
 			continue // the assignment is no longer current
 		}
 		if _, err := s.Cancel(ctx, h.JobID, entropy.Operation{Reason: "its client disconnected"}); err != nil && entropy.ErrorCode(err) != entropy.CodeConflict {
-			return entropy.TunnelOrders{}, err
+			return jobs.TunnelOrders{}, err
 		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -93,18 +96,18 @@ func (s *System) TunnelOrders(ctx context.Context, q entropy.TunnelPoll) (entrop
 		case <-ctx.Done():
 		}
 	}()
-	w := entropy.WorkerID(entropy.PrincipalFrom(ctx).Name)
-	return entropy.TunnelOrders{Orders: s.tunnels.Orders(ctx, w, min(q.Wait.D(), entropy.MaxWait))}, nil
+	w := entropy.WorkerID(core.PrincipalFrom(ctx).Name)
+	return jobs.TunnelOrders{Orders: s.tunnels.Orders(ctx, w, min(q.Wait.D(), service.MaxWait))}, nil
 }
 
-// AnswerTunnel implements entropy.TunnelWorkerService.
+// AnswerTunnel implements jobs.TunnelWorkerService.
 func (s *System) AnswerTunnel(ctx context.Context, id string) (io.ReadWriteCloser, error) {
-	return s.tunnels.Answer(entropy.WorkerID(entropy.PrincipalFrom(ctx).Name), id)
+	return s.tunnels.Answer(entropy.WorkerID(core.PrincipalFrom(ctx).Name), id)
 }
 
-// Signal implements entropy.ActorService.
-func (s *System) Signal(ctx context.Context, id entropy.JobID, r entropy.SignalRequest) error {
-	name, invalid := entropy.ParseSignal(r.Signal)
+// Signal implements jobs.ActorService.
+func (s *System) Signal(ctx context.Context, id entropy.JobID, r jobs.SignalRequest) error {
+	name, invalid := jobs.ParseSignal(r.Signal)
 	j, missing := s.jobs.FindJob(ctx, id)
 	if err := cmp.Or(invalid, missing, s.ops.Writable()); err != nil {
 		return err
@@ -112,7 +115,7 @@ func (s *System) Signal(ctx context.Context, id entropy.JobID, r entropy.SignalR
 	if err := s.deliversSignals(j); err != nil {
 		return err
 	}
-	out, err := s.jobs.Command(ctx, id, &job.Command{Cmd: entropy.RequestSignal{Signal: name, Principal: entropy.PrincipalFrom(ctx).String()}})
+	out, err := s.jobs.Command(ctx, id, &job.Command{Cmd: jobs.RequestSignal{Signal: name, Principal: core.PrincipalFrom(ctx).String()}})
 	if err != nil {
 		return err
 	}
@@ -120,7 +123,7 @@ func (s *System) Signal(ctx context.Context, id entropy.JobID, r entropy.SignalR
 		return err
 	}
 	lease := out.Job.Lease
-	conn, err := s.tunnels.Open(ctx, lease.WorkerID, entropy.TunnelOrder{JobID: id, AssignmentID: lease.AssignmentID,
+	conn, err := s.tunnels.Open(ctx, lease.WorkerID, jobs.TunnelOrder{JobID: id, AssignmentID: lease.AssignmentID,
 		Signal: name, Steps: r.Steps && j.Spec.Batch != nil})
 	if err != nil {
 		return entropy.Errorf(entropy.CodeConflict, "the signal was not sent: %s", entropy.AsError(err).Message)
@@ -147,7 +150,7 @@ func (s *System) deliversSignals(j *entropy.Job) error {
 	if j.Lease == nil {
 		return nil
 	}
-	if w, ok := s.registry.Info(j.Lease.WorkerID); ok && w.Labels[entropy.LabelActors] == "" {
+	if w, ok := s.registry.Info(j.Lease.WorkerID); ok && w.Labels[jobs.LabelActors] == "" {
 		return entropy.Errorf(entropy.CodeInvalid, "worker %s cannot deliver signals until it is upgraded and its running jobs have finished", w.ID)
 	}
 	return nil

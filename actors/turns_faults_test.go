@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -68,8 +69,8 @@ func TestTurnsUnderFaults(t *testing.T) {
 
 func (r *relayRun) injectFault() {
 	left, code := r.rand.IntN(12), []entropy.Code{entropy.CodeUnknown, entropy.CodeDiskFull}[r.rand.IntN(2)]
-	fault := func(c entropy.Change) error { // it spares the worker's calls
-		if len(c.Events) > 0 && slices.Contains([]string{entropy.JobMessageReceived, jobs.JobTurnsCommitted, jobs.JobEffectsDelivered}, c.Events[0].Type) {
+	fault := func(c core.Change) error { // it spares the worker's calls
+		if len(c.Events) > 0 && slices.Contains([]string{jobs.JobMessageReceived, jobs.JobTurnsCommitted, jobs.JobEffectsDelivered}, c.Events[0].Type) {
 			if left--; left < 0 {
 				return entropy.Errorf(code, "injected")
 			}
@@ -80,7 +81,7 @@ func (r *relayRun) injectFault() {
 		r.worker.restartControl()
 	}
 	if len(r.attempts) > 0 && r.rand.IntN(5) == 0 {
-		r.worker.complete(r.attempts[0].Held, entropy.OutcomeFailed)
+		r.worker.complete(r.attempts[0].Held, jobs.OutcomeFailed)
 		r.attempts = r.attempts[1:]
 	}
 	r.journal.mu.Lock()
@@ -114,7 +115,7 @@ func (r *relayRun) advance(a *relayAttempt) bool {
 	case err != nil || r.rand.IntN(6) == 0:
 		return false
 	case len(batch.Messages) == 0:
-		r.worker.complete(a.Held, entropy.OutcomeSucceeded)
+		r.worker.complete(a.Held, jobs.OutcomeSucceeded)
 		return true
 	case batch.State != nil:
 		r.wantCode(json.Unmarshal(batch.State, &a.state), "")

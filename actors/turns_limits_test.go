@@ -10,7 +10,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 func lastTurn(number uint64, effects ...jobs.TurnEffect) jobs.TurnCommit {
@@ -23,7 +25,7 @@ func TestTurnBatchMarksAsks(t *testing.T) {
 		_, err := l.askNamed("a", "2", "", time.Millisecond)
 		l.wantCode(err, "")
 		w.restartControl()
-		if b := l.turns(w.run(), jobs.TurnCommit{}, "1:1 2:2"); b.Messages[0].Asked || !b.Messages[1].Asked || b.Tenant != entropy.DefaultTenant {
+		if b := l.turns(w.run(), jobs.TurnCommit{}, "1:1 2:2"); b.Messages[0].Asked || !b.Messages[1].Asked || b.Tenant != jobs.DefaultTenant {
 			t.Errorf("batch %+v", b)
 		}
 	})
@@ -31,24 +33,24 @@ func TestTurnBatchMarksAsks(t *testing.T) {
 
 // A send to a new actor waits for the tenant's quota, and its finished sender succeeds only after the delivery.
 func TestTurnSendWaitsForQuota(t *testing.T) {
-	for _, limit := range []entropy.TenantPolicy{{MaxQueued: 1}, {MaxStorage: entropy.Bytes(1)}} {
+	for _, limit := range []service.TenantPolicy{{MaxQueued: 1}, {MaxStorage: entropy.Bytes(1)}} {
 		inTurnLab(t, 1, func(l *lab, w *node) {
 			l.submit(entropy.JobSpec{})
 			h := w.run()
-			_, err := l.sys.AppendLog(w.ctx, entropy.LogUpload{JobID: h.JobID, AssignmentID: h.AssignmentID, Stream: "stdout"}, []byte("output"))
+			_, err := l.sys.AppendLog(w.ctx, jobs.LogUpload{JobID: h.JobID, AssignmentID: h.AssignmentID, Stream: "stdout"}, []byte("output"))
 			l.wantCode(err, "")
-			w.complete(h, entropy.OutcomeSucceeded)
+			w.complete(h, jobs.OutcomeSucceeded)
 			id, h := l.tellNamed("a", "1"), w.run()
 			l.submit(entropy.JobSpec{Require: map[string]string{"no": "worker"}})
-			l.limit(entropy.DefaultTenant, limit)
+			l.limit(jobs.DefaultTenant, limit)
 			l.turns(h, lastTurn(1, sendTo("b", "2")), "")
-			w.complete(h, entropy.OutcomeSucceeded)
+			w.complete(h, jobs.OutcomeSucceeded)
 			l.pass(time.Minute)
 			status, err := l.sys.Status(context.Background())
 			if l.want(id, entropy.Scheduled); !strings.Contains(fmt.Sprint(status.Alarms), "wait for delivery") {
 				t.Errorf("alarms: %s; error %v", status.Alarms, err)
 			}
-			l.limit(entropy.DefaultTenant, entropy.TenantPolicy{MaxQueued: 10})
+			l.limit(jobs.DefaultTenant, service.TenantPolicy{MaxQueued: 10})
 			l.pass(time.Minute)
 			for range 2 {
 				if h = w.run(); h.JobID == id {
@@ -57,7 +59,7 @@ func TestTurnSendWaitsForQuota(t *testing.T) {
 					l.turns(h, jobs.TurnCommit{}, "1:2")
 					l.turns(h, oneTurn(1), "")
 				}
-				w.complete(h, entropy.OutcomeSucceeded)
+				w.complete(h, jobs.OutcomeSucceeded)
 			}
 			l.want(id, entropy.Succeeded)
 		})
@@ -71,7 +73,7 @@ func TestTurnThatFinishesLearnsOfARefusedChild(t *testing.T) {
 		last := lastTurn(1, jobs.TurnEffect{Start: "bad", Spec: new(entropy.JobSpec)}, jobs.TurnEffect{Start: "good", Spec: spec})
 		l.failEvents(jobs.JobEffectsDelivered)
 		l.turns(h, last, "")
-		w.complete(w.run(), entropy.OutcomeSucceeded)
+		w.complete(w.run(), jobs.OutcomeSucceeded)
 		w.restartControl()
 		l.turns(h, last, "2:bad-failed")
 	})
@@ -90,8 +92,8 @@ func TestTurnLimitsClearByThemselves(t *testing.T) {
 			l.turns(h, oneTurn(1, effects[1:]...), "2:2 3:3")
 			_, err := l.tryTurns(h, oneTurn(2, effects[0]))
 			l.wantCode(err, entropy.CodeTooLarge)
-			w.complete(h, entropy.OutcomeFailed)
-			l.journal.set(func(c entropy.Change) error { // one round of deliveries is enough
+			w.complete(h, jobs.OutcomeFailed)
+			l.journal.set(func(c core.Change) error { // one round of deliveries is enough
 				if j, ok := c.State.(*entropy.Job); ok && len(j.Actor.Turns.Outbox) > 0 && len(j.Actor.Turns.Outbox) < 9900 {
 					return entropy.Errorf(entropy.CodeDiskFull, "full")
 				}
@@ -118,7 +120,7 @@ func TestTurnOutboxOutlivesALostCommit(t *testing.T) {
 			l.failEvents(entropy.JobSubmitted)
 			first := oneTurn(1, sendTo("b", "2"), jobs.TurnEffect{Start: "c", Spec: &entropy.JobSpec{Command: []string{"true"}}}, jobs.TurnEffect{Cancel: "c"})
 			l.turns(h, first, "")
-			if w.complete(h, entropy.OutcomeSucceeded); canceled {
+			if w.complete(h, jobs.OutcomeSucceeded); canceled {
 				l.cancel(id)
 			}
 			l.configure = func(c *actors.Config) { c.Journal = repairedMemory{l.journal} }

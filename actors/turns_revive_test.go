@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 func (l *lab) revive(id entropy.JobID) *entropy.Job {
@@ -33,7 +34,7 @@ func (n *node) asleepWith(name, state string, effects ...jobs.TurnEffect) entrop
 	n.l.t.Helper()
 	id, h := n.l.tellNamed(name, "0"), n.run()
 	_, _ = n.l.tryTurns(h, jobs.TurnCommit{Turns: oneTurn(1, effects...).Turns, State: []byte(state)}) // it times out waiting for more
-	n.complete(h, entropy.OutcomeSucceeded)
+	n.complete(h, jobs.OutcomeSucceeded)
 	return id
 }
 
@@ -63,7 +64,7 @@ func TestReviveKeepsStateTimersAndKeys(t *testing.T) {
 			t.Errorf("the state is %s", b.State)
 		}
 		l.turns(h, oneTurn(1), "")
-		w.complete(h, entropy.OutcomeSucceeded)
+		w.complete(h, jobs.OutcomeSucceeded)
 		l.wantCode(l.sys.DefineKind(context.Background(), "k", entropy.JobSpec{Command: []string{"newer"}}), "")
 		l.want(l.revive(old).ID, entropy.Scheduled)
 		w.live(time.Hour)
@@ -74,7 +75,7 @@ func TestReviveKeepsStateTimersAndKeys(t *testing.T) {
 func TestRevivedActorSleepsAndNeedsNoQueue(t *testing.T) {
 	inTurnLab(t, 1, func(l *lab, w *node) {
 		ids := []entropy.JobID{w.asleepWith("a", "1"), w.asleepWith("b", "2")}
-		l.limit(entropy.DefaultTenant, entropy.TenantPolicy{MaxQueued: 1})
+		l.limit(jobs.DefaultTenant, service.TenantPolicy{MaxQueued: 1})
 		for _, id := range ids {
 			if l.cancel(id); !l.revive(id).Sleeping() {
 				t.Errorf("%s is awake", id)
@@ -150,7 +151,7 @@ func TestReviveIsRefused(t *testing.T) {
 		h := w.run()
 		l.cancel(next)
 		l.wantNoRevival(next, "still being canceled")
-		w.complete(h, entropy.OutcomeFailed)
+		w.complete(h, jobs.OutcomeFailed)
 		l.wantCode(l.sys.DeleteKind(ctx, "", "k"), "")
 		l.wantNoRevival(old, "its kind was deleted")
 		l.wantCode(l.sys.DefineKind(ctx, "k", entropy.JobSpec{Command: []string{"true"}}), "")
@@ -176,7 +177,7 @@ func TestReviveByFilter(t *testing.T) {
 		for _, c := range []struct {
 			filter          entropy.JobFilter
 			revived, failed int
-		}{{entropy.JobFilter{Queue: entropy.DefaultQueue}, 0, 2}, {entropy.JobFilter{Labels: map[string]string{jobs.LabelKind: "k"}}, 1, 1}} {
+		}{{entropy.JobFilter{Queue: jobs.DefaultQueue}, 0, 2}, {entropy.JobFilter{Labels: map[string]string{jobs.LabelKind: "k"}}, 1, 1}} {
 			r := entropy.BulkRequest{Verb: entropy.VerbRetry, Filter: c.filter, DryRun: true}
 			counted, err := l.sys.Bulk(context.Background(), r)
 			l.wantCode(err, "")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
@@ -93,7 +94,7 @@ func sendTo(name, body string) jobs.TurnEffect {
 
 // failEvents fails the appends that have an event of the given type.
 func (l *lab) failEvents(typ string) {
-	l.journal.set(func(c entropy.Change) error {
+	l.journal.set(func(c core.Change) error {
 		if slices.ContainsFunc(c.Events, func(e entropy.Event) bool { return e.Type == typ }) {
 			return entropy.Errorf(entropy.CodeDiskFull, "full")
 		}
@@ -119,7 +120,7 @@ func TestTurnKeysOutliveTheActor(t *testing.T) {
 		l.turns(h, finish, "")
 		l.turns(h, finish, "")
 		callers.Wait()
-		w.complete(h, entropy.OutcomeSucceeded)
+		w.complete(h, jobs.OutcomeSucceeded)
 		w.restartControl()
 		ask()
 		_, err := l.askNamed("a", "6", "key", 0)
@@ -136,7 +137,7 @@ func TestTurnAfterFinishKeepsItsState(t *testing.T) {
 		id, h := l.tellNamed("a", "1", "2"), w.run()
 		l.turns(h, jobs.TurnCommit{Turns: []jobs.TurnResult{{Number: 1, Finish: []byte("null")}}}, "2:2")
 		l.turns(h, jobs.TurnCommit{Turns: oneTurn(2).Turns, State: []byte("5")}, "")
-		w.complete(h, entropy.OutcomeSucceeded)
+		w.complete(h, jobs.OutcomeSucceeded)
 		l.want(id, entropy.Scheduled)
 		w.restartControl()
 		_, err := l.send(id, "3", "")
@@ -160,7 +161,7 @@ func TestTurnReplacesATimerThatHasFired(t *testing.T) {
 		l.turns(h, first, "2:2")
 		l.turns(h, oneTurn(2, timer("x", nil), timer("z", []byte("4"))), "4:y2")
 		l.turns(h, oneTurn(4), "")
-		w.complete(h, entropy.OutcomeSucceeded)
+		w.complete(h, jobs.OutcomeSucceeded)
 		l.want(id, entropy.Scheduled)
 		l.pass(time.Minute)
 		h = w.run()
@@ -184,8 +185,8 @@ func TestTurnChildrenAreReportedOnce(t *testing.T) {
 		l.turns(h, first, "")
 		w.restartControl()
 		l.want(foreign, entropy.Pending)
-		l.failEvents(entropy.JobMessageReceived)
-		w.complete(w.run(), entropy.OutcomeSucceeded)
+		l.failEvents(jobs.JobMessageReceived)
+		w.complete(w.run(), jobs.OutcomeSucceeded)
 		for range 2 {
 			w.restartControl()
 			synctest.Wait()
@@ -214,7 +215,7 @@ func TestTurnSendsReturn(t *testing.T) {
 		l.wantCode(l.sys.SkipMessage(ctx, b.JobID, 2), "")
 		_, err = l.tryTurns(b, oneTurn(2))
 		l.wantCode(err, entropy.CodeSuperseded)
-		w.complete(b, entropy.OutcomeFailed)
+		w.complete(b, jobs.OutcomeFailed)
 		l.failEvents(jobs.JobTurnsCommitted)
 		_, err = l.sys.Cancel(ctx, b.JobID, entropy.Operation{})
 		l.wantCode(err, "")
@@ -232,7 +233,7 @@ func TestTurnOutboxWaitsForAFullMailbox(t *testing.T) {
 		l.turns(a, oneTurn(2), "")
 		_, err := l.askNamed("b", "1", "", 0)
 		l.wantCode(err, entropy.CodeConflict)
-		w.complete(a, entropy.OutcomeSucceeded)
+		w.complete(a, jobs.OutcomeSucceeded)
 		_, err = l.sys.Cancel(context.Background(), a.JobID, entropy.Operation{})
 		l.wantCode(err, "")
 		w.restartControl()
@@ -245,7 +246,7 @@ func TestTurnOutboxWaitsForAFullMailbox(t *testing.T) {
 			t.Error("no alarm")
 		}
 		b := w.run()
-		_, err = l.sys.Receive(context.Background(), entropy.MailQuery{JobID: b.JobID})
+		_, err = l.sys.Receive(context.Background(), jobs.MailQuery{JobID: b.JobID})
 		l.wantCode(err, "")
 		_, err = l.tryTurns(b, oneTurn(1))
 		if alarmed() || l.job(b.JobID).Mail().Last != 11_001 || l.job(a.JobID).Actor.Unsettled(true) {
@@ -257,7 +258,7 @@ func TestTurnOutboxWaitsForAFullMailbox(t *testing.T) {
 func TestTurnsRunSinglyAfterAFailure(t *testing.T) {
 	inTurnLab(t, 1, func(l *lab, w *node) {
 		id, h := l.tellNamed("a", "1", "2", "3"), w.run()
-		w.complete(h, entropy.OutcomeSucceeded) // without a turn, so it has failed
+		w.complete(h, jobs.OutcomeSucceeded) // without a turn, so it has failed
 		l.want(id, entropy.Retrying)
 		l.pass(time.Minute)
 		_, err := l.tryTurns(h, oneTurn(1))
@@ -281,7 +282,7 @@ func TestTurnsShareASlot(t *testing.T) {
 		l.pass(3 * time.Second)
 		w.restartControl()
 		l.turns(h, oneTurn(2), "")
-		w.complete(h, entropy.OutcomeSucceeded)
+		w.complete(h, jobs.OutcomeSucceeded)
 		h = w.run()
 		l.turns(h, jobs.TurnCommit{}, "1:4")
 		began := time.Now()
@@ -297,7 +298,7 @@ func TestTurnsEndBeforeANewDefinitionOrTimeout(t *testing.T) {
 		h := w.run()
 		l.wantCode(l.sys.DefineKind(context.Background(), "k", entropy.JobSpec{Command: []string{"new"}, RunTimeout: entropy.Duration(time.Minute)}), "")
 		l.turns(h, oneTurn(1), "")
-		w.complete(h, entropy.OutcomeSucceeded)
+		w.complete(h, jobs.OutcomeSucceeded)
 		h = w.run()
 		l.turns(h, jobs.TurnCommit{}, "2:2 3:3")
 		l.pass(31 * time.Second)
@@ -311,7 +312,7 @@ func reusing(id string) entropy.JobSpec {
 
 func TestReuseIsRefusedWhereItCannotWork(t *testing.T) {
 	inTurnLab(t, 1, func(l *lab, _ *node) {
-		gpu := entropy.Resources{entropy.ResourceGPU: entropy.Unit}
+		gpu := entropy.Resources{jobs.ResourceGPU: entropy.Unit}
 		for _, c := range []struct {
 			want   string
 			change func(*entropy.JobSpec)
@@ -355,7 +356,7 @@ func TestAReusedActorNeedsANewWorkerAndSleepsBeforeItsTimeout(t *testing.T) {
 		if j := l.want(id, entropy.Pending); j.Grantable() || j.Spec.RunTimeout.D() != time.Minute {
 			t.Errorf("grantable: %t, run timeout %s", j.Grantable(), j.Spec.RunTimeout)
 		}
-		w.reg.Labels = map[string]string{entropy.LabelActors: "yes", jobs.LabelPools: "yes", jobs.LabelReuse: "yes"}
+		w.reg.Labels = map[string]string{jobs.LabelActors: "yes", jobs.LabelPools: "yes", jobs.LabelReuse: "yes"}
 		w.register()
 		h := w.run()
 		l.pass(5 * time.Minute) // slow imports
@@ -377,7 +378,7 @@ func TestAKindThatMostlyStartsIsReportedOnce(t *testing.T) {
 				l.turns(h, jobs.TurnCommit{}, fmt.Sprint(number, ":0"))
 				l.pass(2 * time.Second)
 				l.turns(h, oneTurn(number), "") // the five idle seconds do not count
-				w.complete(h, entropy.OutcomeSucceeded)
+				w.complete(h, jobs.OutcomeSucceeded)
 			}
 			if got := l.sys.SlowStarts(); len(got) != want {
 				t.Fatalf("after %d wakes: %+v", number, got)
@@ -415,7 +416,7 @@ func TestTurnsAfterARestore(t *testing.T) {
 		l.wantCode(err, entropy.CodeSuperseded)
 		_, err = l.sys.AwaitReply(context.Background(), id, 2, time.Second)
 		l.wantCode(err, entropy.CodeNotFound)
-		w.complete(h, entropy.OutcomeFailed)
+		w.complete(h, jobs.OutcomeFailed)
 		h = w.run()
 		l.turns(h, jobs.TurnCommit{}, "1:1 1001:3")
 		l.turns(h, jobs.TurnCommit{Turns: []jobs.TurnResult{{Number: 1}, {Number: 1001}}}, "")
@@ -435,7 +436,7 @@ func TestTurnsRefuseBadCalls(t *testing.T) {
 		}
 		for code, commits := range map[entropy.Code][]jobs.TurnCommit{
 			entropy.CodeConflict: {oneTurn(2), oneTurn(9)},
-			entropy.CodeTooLarge: {oneTurn(1, timers...), oneTurn(1, sendTo("b", strings.Repeat("1", entropy.MaxMailBody+1)))},
+			entropy.CodeTooLarge: {oneTurn(1, timers...), oneTurn(1, sendTo("b", strings.Repeat("1", jobs.MaxMailBody+1)))},
 			entropy.CodeInvalid: {oneTurn(0), {State: []byte("1")}, oneTurn(1, jobs.TurnEffect{}), oneTurn(1, jobs.TurnEffect{Start: "c"}),
 				oneTurn(1, sendTo("", "1")), oneTurn(1, sendTo("b", "{")), {Turns: []jobs.TurnResult{{Number: 1, Finish: []byte("1")}, {Number: 2}}}},
 		} {
@@ -444,12 +445,12 @@ func TestTurnsRefuseBadCalls(t *testing.T) {
 				l.wantCode(err, code)
 			}
 		}
-		_, receive := l.sys.Receive(token, entropy.MailQuery{JobID: id})
+		_, receive := l.sys.Receive(token, jobs.MailQuery{JobID: id})
 		_, send := l.sys.SendNamed(token, jobs.NamedMessage{To: ofKindK("b"), Body: []byte("1")})
-		_, delay := l.sys.Send(context.Background(), id, entropy.Outgoing{Body: []byte("1"), Delay: 1})
+		_, delay := l.sys.Send(context.Background(), id, jobs.Outgoing{Body: []byte("1"), Delay: 1})
 		_, submit := l.spawn(token, entropy.JobSpec{})
-		for _, err := range []error{receive, send, delay, submit, l.sys.SaveState(token, id, entropy.ActorState{Value: []byte("1")}),
-			l.sys.Reply(token, id, 1, entropy.MailReply{Body: []byte("1")}), l.sys.DoneWithMail(token, id, entropy.MailDone{Through: 1})} {
+		for _, err := range []error{receive, send, delay, submit, l.sys.SaveState(token, id, jobs.ActorState{Value: []byte("1")}),
+			l.sys.Reply(token, id, 1, jobs.MailReply{Body: []byte("1")}), l.sys.DoneWithMail(token, id, jobs.MailDone{Through: 1})} {
 			l.wantCode(err, entropy.CodeInvalid)
 		}
 		_, err := l.sys.CommitTurns(context.Background(), id, oneTurn(1))

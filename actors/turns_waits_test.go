@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/actorslots"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
@@ -17,7 +18,7 @@ func TestAlarmForActorsThatWait(t *testing.T) {
 		alarm := func(tenant string) (text string) {
 			ctx := context.Background()
 			if tenant != "" {
-				ctx = entropy.WithPrincipal(ctx, entropy.Principal{Role: entropy.RolePerson, Level: entropy.RoleUser, Name: tenant, Tenant: tenant})
+				ctx = core.WithPrincipal(ctx, core.Principal{Role: core.RolePerson, Level: core.RoleUser, Name: tenant, Tenant: tenant})
 			}
 			status, err := l.sys.Status(ctx)
 			l.wantCode(err, "")
@@ -41,7 +42,7 @@ func TestAlarmForActorsThatWait(t *testing.T) {
 		w.live(15 * time.Second)
 		for _, want := range []string{"2 actors of kind k", "such as job 4", "1 busy actor (3) and 1 long job (1) and 1 long job of other tenants",
 			"a run_timeout", "entropy retry 3;", "ask an admin to restart worker", "with --actor-slots 1"} {
-			if got := alarm(entropy.DefaultTenant); !strings.Contains(got, want) || got != alarm("") {
+			if got := alarm(jobs.DefaultTenant); !strings.Contains(got, want) || got != alarm("") {
 				t.Errorf("the alarm %q lacks %q", got, want)
 			}
 		}
@@ -49,7 +50,7 @@ func TestAlarmForActorsThatWait(t *testing.T) {
 			t.Errorf("another tenant sees %q", got)
 		}
 		for _, h := range held {
-			w.complete(h, entropy.OutcomeFailed)
+			w.complete(h, jobs.OutcomeFailed)
 		}
 		if w.claim(3); alarm("") != "" {
 			t.Errorf("after the actors have started: %s", alarm(""))
@@ -123,14 +124,14 @@ func TestStalledWakes(t *testing.T) {
 		l.pass(time.Millisecond)
 		wantStopping(plain, false)
 		wantStopping(hung, true)
-		_, err := l.sys.Complete(w.ctx, entropy.CompleteRequest{Incarnation: w.incarnation, Items: []entropy.Completion{{JobID: hung.JobID,
-			AssignmentID: hung.AssignmentID, SpoolID: "spool", CompletionSeq: 1, Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonPreempt}}})
+		_, err := l.sys.Complete(w.ctx, jobs.CompleteRequest{Incarnation: w.incarnation, Items: []jobs.Completion{{JobID: hung.JobID,
+			AssignmentID: hung.AssignmentID, SpoolID: "spool", CompletionSeq: 1, Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonPreempt}}})
 		if l.wantCode(err, ""); l.want(hung.JobID, entropy.Pending).Failures != 0 {
 			t.Error("the stop counts as a failure")
 		}
 
-		w.complete(w.run(), entropy.OutcomeFailed)
-		w.complete(w.run(), entropy.OutcomeFailed)
+		w.complete(w.run(), jobs.OutcomeFailed)
+		w.complete(w.run(), jobs.OutcomeFailed)
 		young := w.run()
 		l.wantBlame(last, "recent wakes have failed")
 		define("k", &jobs.Pool{ID: "3"}, "newer.py")

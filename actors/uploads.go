@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Uploads give their slots to other jobs, within limits, because on a slow link the results would fill the worker's disk.
@@ -18,7 +19,7 @@ const (
 func (s *System) parkUploads(w entropy.WorkerID, held []entropy.Held) {
 	var uploads []entropy.Held
 	for _, h := range held {
-		if h.Spooled && h.Phase == entropy.PhaseSent {
+		if h.Spooled && h.Phase == jobs.PhaseSent {
 			uploads = append(uploads, h)
 		}
 	}

@@ -9,6 +9,10 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/clock"
 	"github.com/entropy-fabric/entropy/actors/fleet"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 )
@@ -16,14 +20,14 @@ import (
 // Workers implements entropy.Service.
 func (s *System) Workers(ctx context.Context) ([]entropy.WorkerInfo, error) {
 	workers := s.machines.MarkRemoved(s.registry.List())
-	s.holders.Describe(workers, entropy.PrincipalFrom(ctx).Within(), s.policy.Load())
+	s.holders.Describe(workers, core.PrincipalFrom(ctx).Within(), s.policy.Load())
 	return hideRestrictions(ctx, hideEvacuatedJobs(ctx, workers)), nil
 }
 
 // loadEnrollments finds the revoked and removed workers at startup.
 func (s *System) loadEnrollments(ctx context.Context) error {
-	return s.cfg.Journal.Documents(ctx, entropy.KindEnrollment, func(d entropy.Document) error {
-		if e, ok := d.(*entropy.Enrollment); ok {
+	return s.cfg.Journal.Documents(ctx, auth.KindEnrollment, func(d core.Document) error {
+		if e, ok := d.(*auth.Enrollment); ok {
 			s.machines.EnrollmentChanged(e)
 		}
 		return nil
@@ -40,10 +44,10 @@ func (s *System) SetWorker(ctx context.Context, id entropy.WorkerID, mode entrop
 		return entropy.WorkerInfo{}, entropy.Errorf(entropy.CodeNotFound, "worker %s not found", id).WithHint("list workers with entropy workers")
 	}
 	was, _ := s.registry.Info(id)
-	resumes := mode == entropy.WorkerResume || mode == evacuation.End && was.EvacuateBy != nil
-	record, done, err := s.ops.Lookup(ctx, op, strings.TrimSpace(string(mode)+" "+op.Device), entropy.Entity(entropy.KindWorker, string(id)))
+	resumes := mode == jobs.WorkerResume || mode == evacuation.End && was.EvacuateBy != nil
+	record, done, err := s.ops.Lookup(ctx, op, strings.TrimSpace(string(mode)+" "+op.Device), core.Entity(core.KindWorker, string(id)))
 	if err == nil && !done {
-		_, err = ref.Ask(ctx, &fleet.SetMode{Mode: mode, Op: op, Operation: record, Principal: entropy.PrincipalFrom(ctx).String()}).Await(ctx)
+		_, err = ref.Ask(ctx, &fleet.SetMode{Mode: mode, Op: op, Operation: record, Principal: core.PrincipalFrom(ctx).String()}).Await(ctx)
 		err = s.ops.Repeated(ctx, record, err)
 	}
 	if err != nil {
@@ -66,11 +70,11 @@ func (s *System) SetWorker(ctx context.Context, id entropy.WorkerID, mode entrop
 func (s *System) Witness(worker entropy.WorkerID, dead bool) { s.registry.Witness(worker, dead) }
 
 // SetGossip sets the gossip settings that workers get when they register.
-func (s *System) SetGossip(g entropy.Gossip) { s.gossip.Store(&g) }
+func (s *System) SetGossip(g core.Gossip) { s.gossip.Store(&g) }
 
 // RegisterLocal is like Register, but for the worker in the control plane's own process. That worker cannot be a clone,
 // and its previous process is known to have ended together with the control plane.
-func (s *System) RegisterLocal(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
+func (s *System) RegisterLocal(ctx context.Context, r jobs.Registration) (jobs.Registered, error) {
 	return s.register(ctx, &fleet.Register{Registration: r, Local: true})
 }
 
@@ -80,17 +84,17 @@ func (s *System) isSuccessor(ctx context.Context, id entropy.WorkerID, keyHash s
 	if w, ok := s.registry.Info(id); !ok || w.KeyHash == keyHash {
 		return false, nil
 	}
-	d, err := s.cfg.Journal.Document(ctx, entropy.Entity(entropy.KindEnrollment, string(id)))
+	d, err := s.cfg.Journal.Document(ctx, core.Entity(auth.KindEnrollment, string(id)))
 	if entropy.ErrorCode(err) == entropy.CodeNotFound {
 		return false, nil
 	}
-	e, ok := d.(*entropy.Enrollment)
+	e, ok := d.(*auth.Enrollment)
 	return err == nil && ok && e.KeyHash == keyHash && !e.Revoked, err
 }
 
 // conditionAlarms returns alarms for the problems that a worker has reported about its machine.
-func conditionAlarms(w *entropy.WorkerInfo) (all []entropy.Alarm) {
-	if w.State != entropy.WorkerAlive {
+func conditionAlarms(w *entropy.WorkerInfo) (all []service.Alarm) {
+	if w.State != jobs.WorkerAlive {
 		return nil
 	}
 	if w.Unfit != "" {
@@ -110,7 +114,7 @@ func conditionAlarms(w *entropy.WorkerInfo) (all []entropy.Alarm) {
 }
 
 // copyAlarms returns the alarms about clones of a worker.
-func copyAlarms(w *entropy.WorkerInfo) (all []entropy.Alarm) {
+func copyAlarms(w *entropy.WorkerInfo) (all []service.Alarm) {
 	for _, c := range w.Copies {
 		all = append(all, alarms.New(alarms.WorkerCopy, fmt.Sprintf("%s/%s", w.ID, c),
 			"worker %s runs on %s, and a copy on %s was refused: %s", w.ID, w.Host(), c, c.CopyAdvice()))
@@ -120,7 +124,7 @@ func copyAlarms(w *entropy.WorkerInfo) (all []entropy.Alarm) {
 
 // hideRestrictions removes other tenants' restrictions if the caller is confined to one tenant.
 func hideRestrictions(ctx context.Context, workers []entropy.WorkerInfo) []entropy.WorkerInfo {
-	within := entropy.PrincipalFrom(ctx).Within()
+	within := core.PrincipalFrom(ctx).Within()
 	for i := 0; within != "" && i < len(workers); i++ {
 		w := &workers[i]
 		w.Restrictions = slices.DeleteFunc(slices.Clone(w.Restrictions), func(r entropy.Restriction) bool { return r.Tenant != within })

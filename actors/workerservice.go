@@ -10,13 +10,15 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 )
 
 // caller identifies the calling worker by its credential, and returns its ID and session.
 func (s *System) caller(ctx context.Context) (entropy.WorkerID, es.Ref, error) {
-	p := entropy.PrincipalFrom(ctx)
-	if p.Role != entropy.RoleWorker {
+	p := core.PrincipalFrom(ctx)
+	if p.Role != core.RoleWorker {
 		return "", es.Ref{}, entropy.Errorf(entropy.CodeForbidden, "only a registered worker may make this call")
 	}
 	ref, ok := s.sessionOf(entropy.WorkerID(p.Name))
@@ -39,40 +41,40 @@ func (s *System) checkedCaller(ctx context.Context, incarnation uint64) (entropy
 	return w, err
 }
 
-// Register implements entropy.WorkerService.
-func (s *System) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
+// Register implements service.WorkerService.
+func (s *System) Register(ctx context.Context, r jobs.Registration) (jobs.Registered, error) {
 	return s.register(ctx, &fleet.Register{Registration: r})
 }
 
-func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Registered, error) {
-	p, r := entropy.PrincipalFrom(ctx), m.Registration
+func (s *System) register(ctx context.Context, m *fleet.Register) (jobs.Registered, error) {
+	p, r := core.PrincipalFrom(ctx), m.Registration
 	switch {
-	case p.Role != entropy.RoleWorker && p.Role != entropy.RoleJoin:
-		return entropy.Registered{}, entropy.Errorf(entropy.CodeForbidden, "a %s credential cannot register a worker", p.Role)
+	case p.Role != core.RoleWorker && p.Role != core.RoleJoin:
+		return jobs.Registered{}, entropy.Errorf(entropy.CodeForbidden, "a %s credential cannot register a worker", p.Role)
 	case p.KeyHash != "" && p.KeyHash != r.KeyHash:
-		return entropy.Registered{}, entropy.Errorf(entropy.CodeForbidden, "key_hash does not match the presented key")
+		return jobs.Registered{}, entropy.Errorf(entropy.CodeForbidden, "key_hash does not match the presented key")
 	}
-	if err := entropy.ValidateID("worker name", p.Name); err != nil {
-		return entropy.Registered{}, err
+	if err := core.ValidateID("worker name", p.Name); err != nil {
+		return jobs.Registered{}, err
 	}
 	if err := s.ops.Writable(); err != nil {
-		return entropy.Registered{}, err
+		return jobs.Registered{}, err
 	}
 	id := entropy.WorkerID(p.Name)
 	if _, ok := s.sessionOf(id); !ok { // validate first, so that a failed first registration leaves no session behind
-		if _, _, err := (&entropy.Worker{ID: id}).Register(r, s.cfg.Now()); err != nil {
-			return entropy.Registered{}, err
+		if _, _, err := (&jobs.Worker{ID: id}).Register(r, s.cfg.Now()); err != nil {
+			return jobs.Registered{}, err
 		}
 	}
 	ref, err := s.session(id, nil, s.listening.Now())
 	if err != nil {
-		return entropy.Registered{}, err
+		return jobs.Registered{}, err
 	}
 	if m.Successor, err = s.isSuccessor(ctx, id, r.KeyHash); err != nil {
-		return entropy.Registered{}, err
+		return jobs.Registered{}, err
 	}
 	m.Accounts = nil // they have their own events
-	reply, err := answer[entropy.Registered](ctx, ref.Ask(ctx, m))
+	reply, err := answer[jobs.Registered](ctx, ref.Ask(ctx, m))
 	reply.Evacuations, reply.Conditions = true, true
 	reply.Gossip, reply.Loads, reply.Progress, reply.Clocks, reply.Rests = s.gossip.Load(), true, true, true, true
 	reply.SaveSchedules, reply.Ahead, reply.Attachments, reply.Grants = true, true, true, true
@@ -89,13 +91,13 @@ func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Regis
 }
 
 // addLeaseTTLs adds the lease TTL of each running assignment to the verdicts for a registering worker.
-func (s *System) addLeaseTTLs(ctx context.Context, inventory []entropy.Held, verdicts []entropy.HeldVerdict) error {
+func (s *System) addLeaseTTLs(ctx context.Context, inventory []entropy.Held, verdicts []jobs.HeldVerdict) error {
 	held := make(map[entropy.AssignmentID]entropy.Held, len(inventory))
 	for _, h := range inventory {
 		held[h.AssignmentID] = h
 	}
 	for i, v := range verdicts {
-		if v.Verdict != entropy.VerdictKeep && v.Verdict != entropy.VerdictReattached {
+		if v.Verdict != jobs.VerdictKeep && v.Verdict != jobs.VerdictReattached {
 			continue
 		}
 		j, err := (&jobPort{s}).Live(ctx, held[v.AssignmentID])
@@ -121,17 +123,17 @@ func answer[T any](ctx context.Context, q es.Question) (out T, err error) {
 	return out, nil
 }
 
-// Claim implements entropy.WorkerService.
-func (s *System) Claim(ctx context.Context, r entropy.ClaimRequest) (entropy.ClaimReply, error) {
+// Claim implements service.WorkerService.
+func (s *System) Claim(ctx context.Context, r jobs.ClaimRequest) (jobs.ClaimReply, error) {
 	w, ref, err := s.caller(ctx)
 	if err != nil {
-		return entropy.ClaimReply{}, err
+		return jobs.ClaimReply{}, err
 	}
 	needsAccounts := s.needsAccounts(w)
-	if needsAccounts && !s.accounts.Reported(w) && entropy.Generation(s.cfg.Journal.Position().Epoch) > 0 {
-		return entropy.ClaimReply{}, entropy.Errorf(entropy.CodeStale, "a restore or promotion may have lost accounts that %s has", w).WithHint("register again")
+	if needsAccounts && !s.accounts.Reported(w) && core.Generation(s.cfg.Journal.Position().Epoch) > 0 {
+		return jobs.ClaimReply{}, entropy.Errorf(entropy.CodeStale, "a restore or promotion may have lost accounts that %s has", w).WithHint("register again")
 	}
-	reply, err := answer[entropy.ClaimReply](ctx, ref.Ask(ctx, &fleet.Claim{ClaimRequest: r}))
+	reply, err := answer[jobs.ClaimReply](ctx, ref.Ask(ctx, &fleet.Claim{ClaimRequest: r}))
 	reply.Assignments = s.withLostLocks(ctx, reply.Assignments)
 	if needsAccounts {
 		reply.Assignments, reply.Ahead = s.accounts.Fill(ctx, reply.Assignments), s.accounts.Fill(ctx, reply.Ahead)
@@ -145,13 +147,13 @@ func (s *System) needsAccounts(w entropy.WorkerID) bool {
 	return info.Labels[uidrange.Label] != ""
 }
 
-// Heartbeat implements entropy.WorkerService.
-func (s *System) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.HeartbeatReply, error) {
+// Heartbeat implements service.WorkerService.
+func (s *System) Heartbeat(ctx context.Context, h jobs.Heartbeat) (jobs.HeartbeatReply, error) {
 	w, ref, err := s.caller(ctx)
 	if err != nil {
-		return entropy.HeartbeatReply{}, err
+		return jobs.HeartbeatReply{}, err
 	}
-	reply, err := answer[entropy.HeartbeatReply](ctx, ref.Ask(ctx, &fleet.Beat{Heartbeat: h}))
+	reply, err := answer[jobs.HeartbeatReply](ctx, ref.Ask(ctx, &fleet.Beat{Heartbeat: h}))
 	reply.Gossip, reply.Tunnels = s.gossip.Load(), s.tunnels.Waiting(w)
 	if err == nil {
 		s.recordLimits(w, h.Limits)
@@ -168,19 +170,19 @@ func (s *System) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.He
 	return reply, err
 }
 
-// Directives implements entropy.WorkerService.
-func (s *System) Directives(ctx context.Context, q entropy.DirectivesRequest) (entropy.Directives, error) {
+// Directives implements service.WorkerService.
+func (s *System) Directives(ctx context.Context, q jobs.DirectivesRequest) (jobs.Directives, error) {
 	w, ref, err := s.caller(ctx)
 	if err != nil {
-		return entropy.Directives{}, err
+		return jobs.Directives{}, err
 	}
-	d, err := answer[entropy.Directives](ctx, ref.Ask(ctx, &fleet.Poll{DirectivesRequest: q}))
+	d, err := answer[jobs.Directives](ctx, ref.Ask(ctx, &fleet.Poll{DirectivesRequest: q}))
 	d.Limits = s.limits.Of(w)
 	return d, err
 }
 
-// Leave implements entropy.WorkerService.
-func (s *System) Leave(ctx context.Context, r entropy.LeaveRequest) error {
+// Leave implements service.WorkerService.
+func (s *System) Leave(ctx context.Context, r jobs.LeaveRequest) error {
 	_, ref, err := s.caller(ctx)
 	if err == nil {
 		_, err = ref.Ask(ctx, &fleet.Leave{LeaveRequest: r}).Await(ctx)
@@ -188,8 +190,8 @@ func (s *System) Leave(ctx context.Context, r entropy.LeaveRequest) error {
 	return err
 }
 
-// Ack implements entropy.WorkerService.
-func (s *System) Ack(ctx context.Context, r entropy.AckRequest) ([]entropy.ItemResult, error) {
+// Ack implements service.WorkerService.
+func (s *System) Ack(ctx context.Context, r jobs.AckRequest) ([]jobs.ItemResult, error) {
 	w, err := s.checkedCaller(ctx, r.Incarnation)
 	if err != nil {
 		return nil, err
@@ -199,9 +201,9 @@ func (s *System) Ack(ctx context.Context, r entropy.AckRequest) ([]entropy.ItemR
 			return nil, err
 		}
 	}
-	results, err := s.askEach(ctx, len(r.Items), func(i int) (entropy.JobID, entropy.AssignmentID, entropy.JobCommand) {
+	results, err := s.askEach(ctx, len(r.Items), func(i int) (entropy.JobID, entropy.AssignmentID, jobs.JobCommand) {
 		h := r.Items[i]
-		ack := entropy.Ack{AssignmentID: h.AssignmentID, WorkerID: w, Ran: h.Ran.D()}
+		ack := jobs.Ack{AssignmentID: h.AssignmentID, WorkerID: w, Ran: h.Ran.D()}
 		if h.Place != nil {
 			ack.Place = *h.Place
 		}
@@ -209,42 +211,42 @@ func (s *System) Ack(ctx context.Context, r entropy.AckRequest) ([]entropy.ItemR
 	})
 	for i, x := range results {
 		if entropy.ErrorCode(x.Err()) == entropy.CodeConflict { // the job is on hold or was edited, so free its slot without waiting for the ACK timeout
-			s.jobs.Tell(string(r.Items[i].JobID), &job.Command{Cmd: entropy.GiveBack{AssignmentID: x.AssignmentID, WorkerID: w, Cause: entropy.CauseReturned}})
+			s.jobs.Tell(string(r.Items[i].JobID), &job.Command{Cmd: jobs.GiveBack{AssignmentID: x.AssignmentID, WorkerID: w, Cause: entropy.CauseReturned}})
 		}
 	}
 	return results, err
 }
 
-// Refuse implements entropy.WorkerService.
-func (s *System) Refuse(ctx context.Context, r entropy.RefuseRequest) ([]entropy.ItemResult, error) {
+// Refuse implements service.WorkerService.
+func (s *System) Refuse(ctx context.Context, r jobs.RefuseRequest) ([]jobs.ItemResult, error) {
 	w, err := s.checkedCaller(ctx, r.Incarnation)
 	if err != nil {
 		return nil, err
 	}
-	return s.askEach(ctx, len(r.Items), func(i int) (entropy.JobID, entropy.AssignmentID, entropy.JobCommand) {
+	return s.askEach(ctx, len(r.Items), func(i int) (entropy.JobID, entropy.AssignmentID, jobs.JobCommand) {
 		x := r.Items[i]
-		cause := entropy.CauseRefused
+		cause := jobs.CauseRefused
 		if x.Transient && x.Message == "" { // returned unstarted; a stopping worker does this with any assignment
 			cause = entropy.CauseReturned
 		} else if x.Transient {
-			cause = entropy.CauseTransient
+			cause = jobs.CauseTransient
 		}
-		return x.JobID, x.AssignmentID, entropy.GiveBack{AssignmentID: x.AssignmentID, WorkerID: w, Cause: cause, Message: x.Message}
+		return x.JobID, x.AssignmentID, jobs.GiveBack{AssignmentID: x.AssignmentID, WorkerID: w, Cause: cause, Message: x.Message}
 	})
 }
 
 // askEach sends one command per item of a batch and gathers the results in order.
-func (s *System) askEach(ctx context.Context, n int, item func(int) (entropy.JobID, entropy.AssignmentID, entropy.JobCommand)) ([]entropy.ItemResult, error) {
+func (s *System) askEach(ctx context.Context, n int, item func(int) (entropy.JobID, entropy.AssignmentID, jobs.JobCommand)) ([]jobs.ItemResult, error) {
 	if n > entropy.MaxBatch {
 		return nil, entropy.Errorf(entropy.CodeTooLarge, "%d items in one call, at most %d are allowed", n, entropy.MaxBatch)
 	}
-	results := make([]entropy.ItemResult, n)
+	results := make([]jobs.ItemResult, n)
 	questions := make([]es.Question, n)
 	asked := make([]bool, n)
 	for i := range n {
 		id, a, cmd := item(i)
 		results[i].AssignmentID = a
-		if err := entropy.ValidateID("job id", string(id)); err != nil {
+		if err := core.ValidateID("job id", string(id)); err != nil {
 			results[i].Error = entropy.AsError(err)
 			continue
 		}
@@ -261,8 +263,8 @@ func (s *System) askEach(ctx context.Context, n int, item func(int) (entropy.Job
 	return results, nil
 }
 
-// Complete implements entropy.WorkerService.
-func (s *System) Complete(ctx context.Context, r entropy.CompleteRequest) ([]entropy.CompletionReply, error) {
+// Complete implements service.WorkerService.
+func (s *System) Complete(ctx context.Context, r jobs.CompleteRequest) ([]jobs.CompletionReply, error) {
 	if len(r.Items) > entropy.MaxBatch {
 		return nil, entropy.Errorf(entropy.CodeTooLarge, "%d completions in one call, at most %d are allowed", len(r.Items), entropy.MaxBatch)
 	}
@@ -270,18 +272,18 @@ func (s *System) Complete(ctx context.Context, r entropy.CompleteRequest) ([]ent
 	if err != nil {
 		return nil, err
 	}
-	replies := make([]entropy.CompletionReply, len(r.Items))
+	replies := make([]jobs.CompletionReply, len(r.Items))
 	questions := make([]es.Question, len(r.Items))
 	for i := range r.Items {
 		replies[i].AssignmentID = r.Items[i].AssignmentID
 		if err := checkCompletion(&r.Items[i]); err != nil {
-			replies[i].Verdict, replies[i].Message = entropy.VerdictRefused, err.Error()
+			replies[i].Verdict, replies[i].Message = jobs.VerdictRefused, err.Error()
 		}
 	}
 	unpublished := s.content.StoreResults(ctx, r.Items, replies)
 	for i := range r.Items { // send all commands before waiting, so that they share a commit
 		if replies[i].Verdict == "" {
-			cmd := entropy.Complete{Completion: r.Items[i], WorkerID: w, Unpublished: unpublished[i]}
+			cmd := jobs.Complete{Completion: r.Items[i], WorkerID: w, Unpublished: unpublished[i]}
 			cmd.Attached = nil
 			questions[i] = s.jobs.Ask(ctx, string(cmd.JobID), &job.Command{Cmd: cmd})
 		}
@@ -290,41 +292,41 @@ func (s *System) Complete(ctx context.Context, r entropy.CompleteRequest) ([]ent
 		if replies[i].Verdict == "" {
 			s.awaitVerdict(ctx, &r.Items[i], questions[i], &replies[i])
 		}
-		if replies[i].Verdict == entropy.VerdictNotFound {
+		if replies[i].Verdict == jobs.VerdictNotFound {
 			s.unknown.Refused(w, &r.Items[i])
 		}
 	}
 	return replies, nil
 }
 
-func checkCompletion(c *entropy.Completion) error {
-	if err := entropy.ValidateID("job id", string(c.JobID)); err != nil {
+func checkCompletion(c *jobs.Completion) error {
+	if err := core.ValidateID("job id", string(c.JobID)); err != nil {
 		return err
 	}
-	if err := entropy.ValidateID("assignment id", string(c.AssignmentID)); err != nil {
+	if err := core.ValidateID("assignment id", string(c.AssignmentID)); err != nil {
 		return err
 	}
 	switch c.Outcome {
-	case entropy.OutcomeSucceeded, entropy.OutcomeFailed, entropy.OutcomeStopped:
+	case jobs.OutcomeSucceeded, jobs.OutcomeFailed, jobs.OutcomeStopped:
 	default:
 		return entropy.Errorf(entropy.CodeInvalid, "invalid outcome %q: must be succeeded, failed or stopped", c.Outcome)
 	}
-	if len(c.Artifacts) > entropy.MaxJobArtifacts || len(c.Result) > entropy.MaxResult {
+	if len(c.Artifacts) > jobs.MaxJobArtifacts || len(c.Result) > jobs.MaxResult {
 		return entropy.Errorf(entropy.CodeTooLarge, "a completion may have at most %d artifacts and a result of at most %d bytes",
-			entropy.MaxJobArtifacts, entropy.MaxResult)
+			jobs.MaxJobArtifacts, jobs.MaxResult)
 	}
 	if d := c.Delivery; d != nil && d.Changes != nil && (d.Changes.Size < 0 || len(c.Blobs) == 0 || c.Blobs[len(c.Blobs)-1].SHA256 != d.Changes.SHA256) {
 		return entropy.Errorf(entropy.CodeInvalid, "the changes of a delivery need a size, and their manifest as the last blob")
 	}
 	for _, a := range c.Artifacts {
-		if !entropy.LocalPath(a.Name) || !entropy.ValidSHA256(a.SHA256) || a.Size < 0 || a.Replaces != "" && !entropy.ValidSHA256(a.Replaces) {
+		if !jobs.LocalPath(a.Name) || !core.ValidSHA256(a.SHA256) || a.Size < 0 || a.Replaces != "" && !core.ValidSHA256(a.Replaces) {
 			return entropy.Errorf(entropy.CodeInvalid, "artifact %q has an invalid name, sha256 or size", a.Name)
 		}
 	}
 	return nil
 }
 
-func (s *System) awaitVerdict(ctx context.Context, c *entropy.Completion, q es.Question, reply *entropy.CompletionReply) {
+func (s *System) awaitVerdict(ctx context.Context, c *jobs.Completion, q es.Question, reply *jobs.CompletionReply) {
 	out, err := jobdir.Await(ctx, q)
 	switch entropy.ErrorCode(err) {
 	case "":
@@ -333,12 +335,12 @@ func (s *System) awaitVerdict(ctx context.Context, c *entropy.Completion, q es.Q
 		s.roomWaits.remove(c.AssignmentID)
 		reply.AwaitsFiles = out.Job != nil && out.Job.AwaitsFiles(c.AssignmentID)
 	case entropy.CodeForbidden, entropy.CodeInvalid:
-		reply.Verdict, reply.Message = entropy.VerdictRefused, err.Error()
+		reply.Verdict, reply.Message = jobs.VerdictRefused, err.Error()
 	default:
-		reply.Verdict, reply.Message = entropy.VerdictRetry, err.Error()
+		reply.Verdict, reply.Message = jobs.VerdictRetry, err.Error()
 	}
 	staged := len(c.Artifacts) > 0 || c.Delivery != nil && !c.Delivery.Pending
-	if staged && !reply.AwaitsFiles && (reply.Verdict == entropy.VerdictAccepted || reply.Verdict == entropy.VerdictSuperseded) {
+	if staged && !reply.AwaitsFiles && (reply.Verdict == jobs.VerdictAccepted || reply.Verdict == jobs.VerdictSuperseded) {
 		s.cfg.Store.Discard(c.AssignmentID) // uploads that were not published are kept for inspection
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // evictionTime is how long a control plane can take to drop a sleeping actor from its memory.
@@ -178,7 +179,7 @@ func wakeAfterRestart(ctx context.Context, l *bankLab, actors ...*agedActor) err
 	for _, x := range actors {
 		began := time.Now()
 		r, err := c.SendNamed(ctx, jobs.NamedMessage{To: jobs.ActorName{Kind: "account", Name: x.group + "-0"},
-			Body: []byte("0"), Wait: entropy.Duration(entropy.MaxWait)})
+			Body: []byte("0"), Wait: entropy.Duration(service.MaxWait)})
 		if x.wakes = append(x.wakes, time.Since(began)); err != nil {
 			return err
 		}

@@ -15,7 +15,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // asks is a workload of deposits, which go to a kind's accounts in rotation. Each caller waits for its reply.
@@ -52,7 +55,7 @@ func (l *askLab) start(ctx context.Context, dir, python string) error {
 	if l.client, err = entropy.NewClient(entropy.ClientConfig{Server: l.address, Token: string(token)}); err != nil {
 		return err
 	}
-	producer, err := l.client.CreateToken(ctx, entropy.TokenSpec{Role: entropy.RoleProducer, Name: "bench", Commands: []string{"send_actor:default/plain"}})
+	producer, err := l.client.CreateToken(ctx, auth.TokenSpec{Role: core.RoleProducer, Name: "bench", Commands: []string{"send_actor:default/plain"}})
 	if err != nil {
 		return err
 	}
@@ -161,7 +164,7 @@ func (l *askLab) deposit(ctx context.Context, w asks, first int) error {
 }
 
 func (l *askLab) askOverHTTP(ctx context.Context, to jobs.ActorName) (balance int, err error) {
-	r, err := l.client.SendNamed(ctx, jobs.NamedMessage{To: to, Body: []byte("1"), Wait: entropy.Duration(entropy.MaxWait)})
+	r, err := l.client.SendNamed(ctx, jobs.NamedMessage{To: to, Body: []byte("1"), Wait: entropy.Duration(service.MaxWait)})
 	if err != nil {
 		return 0, err
 	}

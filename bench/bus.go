@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 )
 
@@ -63,7 +64,7 @@ func (p *busPeer) run(ctx context.Context, n int) error {
 	for ; n > 0; n -= together {
 		events = events[:0]
 		for range min(n, together) {
-			job := entropy.Entity(entropy.KindJob, entropy.NewID())
+			job := core.Entity(entropy.KindJob, entropy.NewID())
 			for _, e := range p.life {
 				p.seq++
 				e.ID, e.EntityID, e.Seq = entropy.NewID(), job, p.seq

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -49,7 +49,7 @@ func TestCrowd(t *testing.T) {
 	converged(t, all, *crowd, limit)
 	for _, x := range all {
 		for _, m := range x.Members() {
-			if m.State == entropy.MemberLeft {
+			if m.State == auth.MemberLeft {
 				t.Errorf("%s says that %s is %s", x.name, m.Name, m.State)
 			}
 		}

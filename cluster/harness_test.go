@@ -15,7 +15,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
@@ -140,7 +140,7 @@ func (x *node) event(e Event) {
 }
 
 // count returns how many events x has received that report the named node in state s.
-func (x *node) count(name string, s entropy.MemberState) int {
+func (x *node) count(name string, s auth.MemberState) int {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	n := 0
@@ -152,7 +152,7 @@ func (x *node) count(name string, s entropy.MemberState) int {
 	return n
 }
 
-func (x *node) await(t *testing.T, name string, s entropy.MemberState, within time.Duration) {
+func (x *node) await(t *testing.T, name string, s auth.MemberState, within time.Duration) {
 	t.Helper()
 	until(t, within, func() bool { return x.count(name, s) > 0 }, func() string { return x.name + " was not told that " + name + " is " + string(s) })
 }
@@ -161,7 +161,7 @@ func (x *node) await(t *testing.T, name string, s entropy.MemberState, within ti
 func (x *node) living() int {
 	n := 0
 	for _, m := range x.Members() {
-		if m.State == entropy.MemberAlive {
+		if m.State == auth.MemberAlive {
 			n++
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -185,7 +186,7 @@ func (m *Membership) Nudge() { retry.Wake(m.nudge) }
 
 // Members returns the live and departed members, including this node. Control planes come first, and then members are
 // sorted by name.
-func (m *Membership) Members() []entropy.Member {
+func (m *Membership) Members() []auth.Member {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	all := m.roster.list()
@@ -197,7 +198,7 @@ func (m *Membership) Members() []entropy.Member {
 
 // Alone reports whether no other node is known to be alive.
 func (m *Membership) Alone() bool {
-	return !slices.ContainsFunc(m.Members(), func(x entropy.Member) bool { return !x.Self && x.State == entropy.MemberAlive })
+	return !slices.ContainsFunc(m.Members(), func(x auth.Member) bool { return !x.Self && x.State == auth.MemberAlive })
 }
 
 // Address returns this node's most recently advertised HOST:PORT.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -42,7 +42,7 @@ func TestKillDetected(t *testing.T) {
 		at := time.Now()
 		victim.Close()
 		for _, x := range rest {
-			x.await(t, victim.name, entropy.MemberFailed, 10*time.Second)
+			x.await(t, victim.name, auth.MemberFailed, 10*time.Second)
 		}
 		took = append(took, time.Since(at))
 		all = rest
@@ -50,7 +50,7 @@ func TestKillDetected(t *testing.T) {
 	slices.Sort(took)
 	t.Logf("fast: kill to failed at the last survivor: min %s, median %s, max %s", took[0], took[1], took[2])
 	for _, x := range all {
-		if x.count("n5", entropy.MemberLeft) > 0 {
+		if x.count("n5", auth.MemberLeft) > 0 {
 			t.Error("a killed node was told as left")
 		}
 	}
@@ -62,8 +62,8 @@ func TestLeftIsNotFailed(t *testing.T) {
 	all := lab(t, newNet(), 4, nil)
 	all[3].Leave()
 	for _, x := range all[:3] {
-		x.await(t, "n3", entropy.MemberLeft, 10*time.Second)
-		if x.count("n3", entropy.MemberFailed) > 0 {
+		x.await(t, "n3", auth.MemberLeft, 10*time.Second)
+		if x.count("n3", auth.MemberFailed) > 0 {
 			t.Errorf("%s was told that n3 failed", x.name)
 		}
 	}
@@ -82,9 +82,9 @@ func TestRestartIsNoLoss(t *testing.T) {
 	for _, x := range all[:2] {
 		until(t, 10*time.Second, func() bool {
 			ms := x.Members()
-			return len(ms) == 3 && !slices.ContainsFunc(ms, func(m entropy.Member) bool { return m.State != entropy.MemberAlive })
+			return len(ms) == 3 && !slices.ContainsFunc(ms, func(m auth.Member) bool { return m.State != auth.MemberAlive })
 		}, func() string { return "the old process is still listed" })
-		if x.count("n2", entropy.MemberFailed)+x.count("n2", entropy.MemberLeft) > 0 {
+		if x.count("n2", auth.MemberFailed)+x.count("n2", auth.MemberLeft) > 0 {
 			t.Errorf("%s was told that n2 went", x.name)
 		}
 	}
@@ -103,7 +103,7 @@ func TestStrangersRefused(t *testing.T) {
 		if err := x.Join(context.Background(), all[0].Address()); err == nil {
 			t.Errorf("a node with the wrong %s joined", name)
 		}
-		if x.living() > 1 || all[0].living() != 2 || all[0].count(x.name, entropy.MemberAlive) > 0 {
+		if x.living() > 1 || all[0].living() != 2 || all[0].count(x.name, auth.MemberAlive) > 0 {
 			t.Errorf("wrong %s: it sees %d, it is seen: %d", name, x.living(), all[0].living())
 		}
 	}
@@ -126,8 +126,8 @@ func TestPartitionHeals(t *testing.T) {
 	cut(true)
 	for _, a := range all[:2] {
 		for _, b := range all[2:] {
-			a.await(t, b.name, entropy.MemberFailed, 20*time.Second)
-			b.await(t, a.name, entropy.MemberFailed, 20*time.Second)
+			a.await(t, b.name, auth.MemberFailed, 20*time.Second)
+			b.await(t, a.name, auth.MemberFailed, 20*time.Second)
 		}
 	}
 	cut(false)
@@ -159,7 +159,7 @@ func TestRotateKeys(t *testing.T) {
 	}
 	for _, x := range all {
 		for _, y := range all {
-			if x.count(y.name, entropy.MemberFailed) > 0 {
+			if x.count(y.name, auth.MemberFailed) > 0 {
 				t.Errorf("%s lost %s", x.name, y.name)
 			}
 		}

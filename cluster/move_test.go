@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -46,20 +46,20 @@ func TestMove(t *testing.T) {
 	until(t, 20*time.Second, func() bool {
 		alive, there := 0, false
 		for _, m := range b.Members() {
-			if m.Name == "a" && m.State == entropy.MemberAlive {
+			if m.Name == "a" && m.State == auth.MemberAlive {
 				alive++
 				there = there || m.Address == a.Address()
 			}
 		}
 		return there && alive == 1
 	}, func() string { return "b does not see a where it is, and there only" })
-	if b.count("a", entropy.MemberFailed)+b.count("a", entropy.MemberLeft) > 0 {
+	if b.count("a", auth.MemberFailed)+b.count("a", auth.MemberLeft) > 0 {
 		t.Error("b was told that a went")
 	}
 	until(t, 20*time.Second, func() bool { return a.seenSinceMove(b) }, func() string { return "a has not heard of b again" })
 	a.failUnseen()
-	a.await(t, "c", entropy.MemberFailed, 20*time.Second)
-	if a.count("b", entropy.MemberFailed) > 0 {
+	a.await(t, "c", auth.MemberFailed, 20*time.Second)
+	if a.count("b", auth.MemberFailed) > 0 {
 		t.Error("a was told that b failed")
 	}
 	// Other nodes may still gossip about the moved node's old address.
@@ -84,8 +84,8 @@ func TestLateFailureAfterMove(t *testing.T) {
 	if err := start(t, nil, "later", wan).Join(t.Context(), a.Address()); err != nil {
 		t.Fatal(err)
 	}
-	a.await(t, "later", entropy.MemberAlive, 20*time.Second)
-	if a.count(b.name, entropy.MemberFailed) > 0 {
+	a.await(t, "later", auth.MemberAlive, 20*time.Second)
+	if a.count(b.name, auth.MemberFailed) > 0 {
 		t.Errorf("a live member was marked as failed: %+v", a.Members())
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 )
 
 // rejoinAtOnce limits the missing nodes that one round tries, because each powered-off node costs a full timeout.
@@ -62,9 +62,9 @@ func (m *Membership) missing(ctx context.Context) []string {
 	m.mu.Lock()
 	for _, x := range m.roster.list() {
 		switch {
-		case x.State == entropy.MemberAlive && !m.unheard[x.Instance]:
+		case x.State == auth.MemberAlive && !m.unheard[x.Instance]:
 			have = append(have, x.Address)
-		case x.State != entropy.MemberLeft:
+		case x.State != auth.MemberLeft:
 			failed = append(failed, x.Address)
 		}
 	}

@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 )
 
 // Event reports that a node joined, left or failed: the first live process with its role and name appeared, or the last
 // one disappeared. A node that restarts before its old process is declared dead causes no event.
 type Event struct {
-	State  entropy.MemberState
-	Member entropy.Member // a copy
+	State  auth.MemberState
+	Member auth.Member // a copy
 }
 
 // sighting is one memberlist notification about one process of a node.
@@ -34,12 +35,12 @@ const (
 
 // roster tracks live and departed members by memberlist instance. It does no I/O and reads no clock; callers pass in the time.
 type roster struct {
-	members map[string]*entropy.Member
+	members map[string]*auth.Member
 	leaving map[string]bool
 }
 
 func newRoster() *roster {
-	return &roster{members: make(map[string]*entropy.Member), leaving: make(map[string]bool)}
+	return &roster{members: make(map[string]*auth.Member), leaving: make(map[string]bool)}
 }
 
 // see applies a memberlist notification to the roster, and returns the resulting event, if any.
@@ -51,14 +52,14 @@ func (r *roster) see(s sighting, now time.Time) (Event, bool) {
 			m.RTT = entropy.Duration(s.rtt)
 		}
 		return Event{}, false
-	case s.gone && (m == nil || m.State != entropy.MemberAlive):
+	case s.gone && (m == nil || m.State != auth.MemberAlive):
 		return Event{}, false
 	case s.gone:
 		return r.end(m, s, now)
 	}
-	known := m != nil && m.State == entropy.MemberAlive
+	known := m != nil && m.State == auth.MemberAlive
 	first := !known && r.alive(s.meta.Role, s.meta.Name) == 0
-	r.members[s.instance] = &entropy.Member{NodeID: s.meta.ID, Name: s.meta.Name, Role: s.meta.Role, State: entropy.MemberAlive, Address: s.address,
+	r.members[s.instance] = &auth.Member{NodeID: s.meta.ID, Name: s.meta.Name, Role: s.meta.Role, State: auth.MemberAlive, Address: s.address,
 		API: s.meta.API, Version: s.meta.Version, BootID: s.meta.BootID, Instance: s.instance, Since: now}
 	next := r.members[s.instance]
 	if known {
@@ -68,14 +69,14 @@ func (r *roster) see(s sighting, now time.Time) (Event, bool) {
 		r.leaving[s.instance] = true
 	}
 	r.forget(s.meta.Role, s.meta.Name, now)
-	return Event{State: entropy.MemberAlive, Member: *next}, first
+	return Event{State: auth.MemberAlive, Member: *next}, first
 }
 
 // end records that an instance is gone.
-func (r *roster) end(m *entropy.Member, s sighting, now time.Time) (Event, bool) {
-	m.State, m.Since, m.RTT = entropy.MemberFailed, now, 0
+func (r *roster) end(m *auth.Member, s sighting, now time.Time) (Event, bool) {
+	m.State, m.Since, m.RTT = auth.MemberFailed, now, 0
 	if r.leaving[s.instance] || s.meta.Leaving {
-		m.State = entropy.MemberLeft
+		m.State = auth.MemberLeft
 	}
 	delete(r.leaving, s.instance)
 	e := Event{State: m.State, Member: *m}
@@ -89,7 +90,7 @@ func (r *roster) end(m *entropy.Member, s sighting, now time.Time) (Event, bool)
 func (r *roster) alive(role, name string) int {
 	n := 0
 	for _, m := range r.members {
-		if m.Role == role && m.Name == name && m.State == entropy.MemberAlive {
+		if m.Role == role && m.Name == name && m.State == auth.MemberAlive {
 			n++
 		}
 	}
@@ -100,10 +101,10 @@ func (r *roster) alive(role, name string) int {
 // remain, it drops the oldest.
 func (r *roster) forget(role, name string, now time.Time) {
 	living := r.alive(role, name) > 0
-	var absent []*entropy.Member
+	var absent []*auth.Member
 	for id, m := range r.members {
 		switch {
-		case m.State == entropy.MemberAlive:
+		case m.State == auth.MemberAlive:
 		case living && m.Role == role && m.Name == name, now.Sub(m.Since) > absentFor:
 			delete(r.members, id)
 		default:
@@ -111,7 +112,7 @@ func (r *roster) forget(role, name string, now time.Time) {
 		}
 	}
 	if over := len(absent) - absentKept; over > 0 {
-		slices.SortFunc(absent, func(a, b *entropy.Member) int { return a.Since.Compare(b.Since) })
+		slices.SortFunc(absent, func(a, b *auth.Member) int { return a.Since.Compare(b.Since) })
 		for _, m := range absent[:over] {
 			delete(r.members, m.Instance)
 		}
@@ -119,12 +120,12 @@ func (r *roster) forget(role, name string, now time.Time) {
 }
 
 // list returns copies of the members: control planes first, then by name.
-func (r *roster) list() []entropy.Member {
-	all := make([]entropy.Member, 0, len(r.members))
+func (r *roster) list() []auth.Member {
+	all := make([]auth.Member, 0, len(r.members))
 	for _, m := range r.members {
 		all = append(all, *m)
 	}
-	slices.SortFunc(all, func(a, b entropy.Member) int {
+	slices.SortFunc(all, func(a, b auth.Member) int {
 		return cmp.Or(cmp.Compare(a.Role, b.Role), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Instance, b.Instance))
 	})
 	return all

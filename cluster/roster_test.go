@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 )
 
 // proves C-2, L-4: the roster reports state changes per node name, not per process, in whatever order a node's old and
@@ -41,7 +41,7 @@ func TestRoster(t *testing.T) {
 			t.Errorf("step %d %+v: %q", i, step, got)
 		}
 	}
-	if l := r.list(); len(l) != 1 || l[0].State != entropy.MemberLeft || l[0].Instance != "b2" {
+	if l := r.list(); len(l) != 1 || l[0].State != auth.MemberLeft || l[0].Instance != "b2" {
 		t.Errorf("list %+v", l)
 	}
 	for i := range absentKept + 100 {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/entropytest"
 	"github.com/entropy-fabric/entropy/job"
 )
@@ -99,7 +100,7 @@ func (g *gate) handle(ctx context.Context, name string) (string, error) {
 func concurrencyKey(t *testing.T, serve serveFunc) {
 	ctx, g := t.Context(), newGate()
 	lab := serve(t, work.Handle(g.handle))
-	key := job.With(func(s *job.Spec) { s.ConcurrencyKey, s.Disconnect.Worker = "db", entropy.DisconnectStop })
+	key := job.With(func(s *job.Spec) { s.ConcurrencyKey, s.Disconnect.Worker = "db", jobs.DisconnectStop })
 	must(work.Start(ctx, lab, "first", key))
 	equal(t, "the first job", <-g.started, "first")
 	second := must(work.Start(ctx, lab, "second", key))
@@ -154,7 +155,7 @@ func failures(t *testing.T, serve serveFunc) {
 		{"panic", "the handler panicked: oops (the stack trace is in its standard error)", "panic: oops", 2},
 		{"goexit", "the handler did not return: it called runtime.Goexit, as t.Fatal does", "", 2},
 		{"permanent", "for good", "", 1},
-		{strings.Repeat("e", 10_000), strings.Repeat("e", entropy.MaxMessage-3) + "...", "", 2},
+		{strings.Repeat("e", 10_000), strings.Repeat("e", jobs.MaxMessage-3) + "...", "", 2},
 	} {
 		call := must(broken.Start(ctx, lab, c.how, twice))
 		j := must(call.Wait(ctx))
@@ -190,7 +191,7 @@ func snooze(t *testing.T, serve serveFunc) {
 	equal(t, "the result", must(call.Result(t.Context())), "awake")
 	j := must(must(work.Start(t.Context(), lab, "", job.With(func(s *job.Spec) { s.Retry.NoRetry = true }))).Wait(t.Context()))
 	equal(t, "a job that may not run again", j.State, entropy.Failed)
-	equal(t, "its exit code", *j.Attempts[0].ExitCode, entropy.ExitSnooze)
+	equal(t, "its exit code", *j.Attempts[0].ExitCode, jobs.ExitSnooze)
 }
 
 func slotLimit(t *testing.T, serve serveFunc) {
@@ -313,7 +314,7 @@ func inputsAndSecrets(t *testing.T, serve serveFunc) {
 	}))
 	in := entropy.Input{Path: "data/in.txt", SHA256: fmt.Sprintf("%x", sha256.Sum256([]byte("input"))), Size: 5}
 	given := job.With(func(s *job.Spec) {
-		s.Inputs, s.Secrets = []entropy.Input{in}, map[string]string{"PASSWORD": entropy.SecretFile + secret}
+		s.Inputs, s.Secrets = []entropy.Input{in}, map[string]string{"PASSWORD": jobs.SecretFile + secret}
 	})
 	_, err := work.Start(ctx, lab, in.Path, given)
 	equal(t, "the error before the upload", entropy.ErrorCode(err), entropy.CodeInvalid)
@@ -326,8 +327,8 @@ func inputsAndSecrets(t *testing.T, serve serveFunc) {
 func validation(t *testing.T, serve serveFunc) {
 	ctx, lab := t.Context(), serve(t, work.Handle(echo))
 	for name, change := range map[string]func(*job.Spec){
-		"a key without disconnect.worker": func(s *job.Spec) { s.ConcurrencyKey, s.Disconnect.Worker = "db", entropy.DisconnectContinue },
-		"a grace beyond the lease":        func(s *job.Spec) { s.Grace, s.Disconnect.Worker = job.Duration(time.Hour), entropy.DisconnectStop },
+		"a key without disconnect.worker": func(s *job.Spec) { s.ConcurrencyKey, s.Disconnect.Worker = "db", jobs.DisconnectContinue },
+		"a grace beyond the lease":        func(s *job.Spec) { s.Grace, s.Disconnect.Worker = job.Duration(time.Hour), jobs.DisconnectStop },
 		"a negative timeout":              func(s *job.Spec) { s.RunTimeout = -1 },
 	} {
 		_, err := work.Start(ctx, lab, "", job.With(change))
@@ -352,7 +353,7 @@ func dependencies(t *testing.T, serve serveFunc) {
 	after := func(on string) job.Option {
 		return job.With(func(s *job.Spec) { s.After = []entropy.Dependency{{Job: first.ID(), On: on}} })
 	}
-	next, rescue := must(work.Start(ctx, lab, "next", after(entropy.OnSuccess))), must(work.Start(ctx, lab, "", after(entropy.OnFailure)))
+	next, rescue := must(work.Start(ctx, lab, "next", after(jobs.OnSuccess))), must(work.Start(ctx, lab, "", after(jobs.OnFailure)))
 	equal(t, "the first job", <-g.started, "first")
 	equal(t, "whether the next is blocked", must(next.Job(ctx)).Blocked, true)
 	close(g.release)
@@ -405,7 +406,7 @@ func canceledContext(t *testing.T, serve serveFunc) {
 	if _, err := lab.Cancel(ctx, h.ID(), entropy.Operation{}); err == nil {
 		t.Error("Cancel succeeded")
 	}
-	if _, err := lab.(entropy.ActorService).Send(ctx, h.ID(), entropy.Outgoing{Body: []byte("1")}); err == nil {
+	if _, err := lab.(jobs.ActorService).Send(ctx, h.ID(), jobs.Outgoing{Body: []byte("1")}); err == nil {
 		t.Error("Send succeeded")
 	}
 	j := must(h.Job(t.Context()))

@@ -1,6 +1,6 @@
 // Package entropytest helps to test programs that use a fabric. [Serve] runs Go handlers in
 // memory. [Memory] is a control plane in memory, for tests of clients and workers. [Service] is
-// the conformance suite for implementations of [entropy.Service] and [entropy.WorkerService].
+// the conformance suite for implementations of [entropy.Service] and [service.WorkerService].
 //
 // Serve and Memory run the actors of a real control plane and the handler code of a real worker,
 // so validation, scheduling, retries and limits are those of production. They need no cgo, port
@@ -21,6 +21,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // Fabric is an implementation under test. It must be open and empty.
@@ -29,7 +31,7 @@ type Fabric struct {
 	Service entropy.Service
 	// Worker returns the service authenticated as the named worker, either by an HTTP credential or by a principal in
 	// every context.
-	Worker func(name entropy.WorkerID) entropy.WorkerService
+	Worker func(name entropy.WorkerID) service.WorkerService
 	// KeyHash returns the hash of that worker's key; nil means [KeyHash].
 	KeyHash func(name entropy.WorkerID) string
 }
@@ -38,8 +40,8 @@ type Fabric struct {
 func KeyHash(name entropy.WorkerID) string { return hash([]byte("key of " + name)) }
 
 // Principal returns the principal of the worker of this name, with [KeyHash].
-func Principal(name entropy.WorkerID) entropy.Principal {
-	return entropy.Principal{Role: entropy.RoleWorker, Name: string(name), KeyHash: KeyHash(name)}
+func Principal(name entropy.WorkerID) core.Principal {
+	return core.Principal{Role: core.RoleWorker, Name: string(name), KeyHash: KeyHash(name)}
 }
 
 func hash(b []byte) string {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
 
@@ -19,8 +21,8 @@ type memoryJournal struct{ *memjournal.Journal }
 
 // Tap passes each committed batch to f, after adding one nanosecond per job number to the EligibleAt of pending jobs.
 // The scheduler thus breaks ties in order of submission. The stored jobs are not changed.
-func (o memoryJournal) Tap(f func([]entropy.Change)) {
-	o.Journal.Tap(func(batch []entropy.Change) {
+func (o memoryJournal) Tap(f func([]core.Change)) {
+	o.Journal.Tap(func(batch []core.Change) {
 		batch = slices.Clone(batch)
 		for i := range batch {
 			if j, ok := batch[i].State.(*entropy.Job); ok && j.State == entropy.Pending {
@@ -36,7 +38,7 @@ func (o memoryJournal) Tap(f func([]entropy.Change)) {
 // number returns the number of a job, or of its array.
 func (o memoryJournal) number(j *entropy.Job) uint64 {
 	if member := j.Spec.Array; member != nil {
-		return o.Store.State(entropy.Entity(entropy.KindArray, string(member.Of))).(*entropy.Array).Number
+		return o.Store.State(core.Entity(jobs.KindArray, string(member.Of))).(*jobs.Array).Number
 	}
 	return j.Number
 }
@@ -66,5 +68,5 @@ func decoded(j *entropy.Job) (*entropy.Job, error) {
 	if err := cmp.Or(recordErr, specErr); err != nil {
 		return nil, err
 	}
-	return entropy.DecodeJob(record, spec)
+	return jobs.DecodeJob(record, spec)
 }

@@ -6,13 +6,16 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
 
 // Memory is a control plane in memory: the actors of a real one, over a journal and a store
-// without a disk. It has the methods of [entropy.Service], [entropy.WorkerService],
-// [entropy.ActorService], [jobs.KindService] and [entropy.ScheduleUpdater], passes [Service], and is safe for
+// without a disk. It has the methods of [entropy.Service], [service.WorkerService],
+// [jobs.ActorService], [jobs.KindService] and [schedules.ScheduleUpdater], passes [Service], and is safe for
 // concurrent use.
 //
 // It is made for tests: nothing is durable, no lease ever expires by itself, and an assignment
@@ -25,10 +28,10 @@ type Memory struct{ services }
 // services selects the methods of [actors.System] that a [Memory] has.
 type services interface {
 	entropy.Service
-	entropy.WorkerService
-	entropy.ActorService
-	entropy.StateService
-	entropy.ScheduleUpdater
+	service.WorkerService
+	jobs.ActorService
+	jobs.StateService
+	schedules.ScheduleUpdater
 	jobs.KindService
 	jobs.TurnService
 }
@@ -49,8 +52,8 @@ func NewMemory() *Memory {
 
 // Fabric adapts m for the conformance suite, [Service].
 func (m *Memory) Fabric() Fabric {
-	return Fabric{Service: m, Worker: func(name entropy.WorkerID) entropy.WorkerService {
-		return entropy.AsWorker(m, Principal(name))
+	return Fabric{Service: m, Worker: func(name entropy.WorkerID) service.WorkerService {
+		return service.AsWorker(m, Principal(name))
 	}}
 }
 
@@ -62,10 +65,10 @@ func (m *Memory) Submit(ctx context.Context, subs []entropy.Submission) ([]entro
 	return m.services.Submit(ctx, subs)
 }
 
-// Claim implements [entropy.WorkerService]. When ctx ends, it withdraws the worker's request for jobs. A real control
+// Claim implements [service.WorkerService]. When ctx ends, it withdraws the worker's request for jobs. A real control
 // plane leaves the request open, and later takes back the assignments that the worker does not acknowledge. A Memory
 // never takes them back, so those jobs would be stuck.
-func (m *Memory) Claim(ctx context.Context, c entropy.ClaimRequest) (reply entropy.ClaimReply, err error) {
+func (m *Memory) Claim(ctx context.Context, c jobs.ClaimRequest) (reply jobs.ClaimReply, err error) {
 	detached, answered := context.WithoutCancel(ctx), make(chan struct{})
 	go func() {
 		defer close(answered)
@@ -81,13 +84,13 @@ func (m *Memory) Claim(ctx context.Context, c entropy.ClaimRequest) (reply entro
 		case <-ctx.Done():
 			// Leave withdraws the claim. The loop repeats it because it may arrive before the claim does. Its error can be
 			// ignored: if Leave fails, the claim fails too.
-			_ = m.Leave(detached, entropy.LeaveRequest{Incarnation: c.Incarnation})
+			_ = m.Leave(detached, jobs.LeaveRequest{Incarnation: c.Incarnation})
 		}
 	}
 }
 
-// Signal implements [entropy.ActorService]. It always fails: a Memory runs no commands.
-func (m *Memory) Signal(_ context.Context, id entropy.JobID, _ entropy.SignalRequest) error {
+// Signal implements [jobs.ActorService]. It always fails: a Memory runs no commands.
+func (m *Memory) Signal(_ context.Context, id entropy.JobID, _ jobs.SignalRequest) error {
 	return entropy.Errorf(entropy.CodeInvalid, "job %s has no process to signal", id)
 }
 
@@ -96,6 +99,6 @@ func (m *Memory) Signal(_ context.Context, id entropy.JobID, _ entropy.SignalReq
 type Queries = memjournal.Queries
 
 // SelectActions filters and paginates actions as a journal does. The input must be ordered oldest first.
-func SelectActions(all []*entropy.Action, f entropy.ActionFilter) (entropy.ActionPage, error) {
+func SelectActions(all []*actions.Action, f entropy.ActionFilter) (entropy.ActionPage, error) {
 	return memjournal.SelectActions(all, f)
 }

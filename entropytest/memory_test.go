@@ -14,6 +14,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/entropytest"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -39,10 +41,10 @@ func TestBehaviorInBubble(t *testing.T) {
 func TestMemoryHasNoOtherMethods(t *testing.T) {
 	type promised interface {
 		entropy.Service
-		entropy.WorkerService
-		entropy.ActorService
-		entropy.StateService
-		entropy.ScheduleUpdater
+		service.WorkerService
+		jobs.ActorService
+		jobs.StateService
+		schedules.ScheduleUpdater
 		jobs.KindService
 		jobs.TurnService
 		Fabric() entropytest.Fabric
@@ -52,9 +54,9 @@ func TestMemoryHasNoOtherMethods(t *testing.T) {
 }
 
 // register returns a worker of m in its first incarnation.
-func register(t *testing.T, m *entropytest.Memory) entropy.WorkerService {
+func register(t *testing.T, m *entropytest.Memory) service.WorkerService {
 	w := m.Fabric().Worker("w")
-	must(w.Register(t.Context(), entropy.Registration{Nonce: entropy.NewID(), KeyHash: entropytest.KeyHash("w"), BootID: "boot", SpoolID: "spool", Slots: 2}))
+	must(w.Register(t.Context(), jobs.Registration{Nonce: entropy.NewID(), KeyHash: entropytest.KeyHash("w"), BootID: "boot", SpoolID: "spool", Slots: 2}))
 	return w
 }
 
@@ -65,14 +67,14 @@ func TestNothingExpires(t *testing.T) {
 		for range 2 {
 			must(job.Start(ctx, m, job.Spec{Command: []string{"true"}}))
 		}
-		got := must(w.Claim(ctx, entropy.ClaimRequest{Incarnation: 1, ClaimSeq: 1, Want: 2, Wait: job.Duration(time.Second)})).Assignments
-		must(w.Ack(ctx, entropy.AckRequest{Incarnation: 1, Items: []entropy.Held{{JobID: got[0].JobID, AssignmentID: got[0].AssignmentID}}}))
+		got := must(w.Claim(ctx, jobs.ClaimRequest{Incarnation: 1, ClaimSeq: 1, Want: 2, Wait: job.Duration(time.Second)})).Assignments
+		must(w.Ack(ctx, jobs.AckRequest{Incarnation: 1, Items: []entropy.Held{{JobID: got[0].JobID, AssignmentID: got[0].AssignmentID}}}))
 		for range 60 { // an hour
 			equal(t, "the number of ended jobs", len(must(m.Wait(ctx, []job.ID{got[0].JobID}, time.Minute))), 0)
 		}
 		equal(t, "the job with an ACK", must(m.Job(ctx, got[0].JobID)).State, entropy.Running)
 		equal(t, "the job without one", must(m.Job(ctx, got[1].JobID)).State, entropy.Assigned)
-		equal(t, "the worker", must(m.Workers(ctx))[0].State, entropy.WorkerAlive)
+		equal(t, "the worker", must(m.Workers(ctx))[0].State, jobs.WorkerAlive)
 	})
 }
 
@@ -82,7 +84,7 @@ func TestAbandonedClaimTakesNoJob(t *testing.T) {
 		w := register(t, m)
 		for seq, patience := range []time.Duration{0, time.Second} {
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
-			_, err := w.Claim(ctx, entropy.ClaimRequest{Incarnation: 1, ClaimSeq: uint64(seq + 1), Want: 1, Wait: job.Duration(time.Minute)})
+			_, err := w.Claim(ctx, jobs.ClaimRequest{Incarnation: 1, ClaimSeq: uint64(seq + 1), Want: 1, Wait: job.Duration(time.Minute)})
 			equal(t, "the error", err, context.DeadlineExceeded)
 			cancel()
 		}
@@ -143,7 +145,7 @@ func TestLastCallOutlivesMemory(t *testing.T) {
 		equal(t, "the number of ended jobs", len(must(m.Wait(t.Context(), []job.ID{h.ID()}, time.Minute))), 1)
 
 		time.AfterFunc(time.Second, runtime.GC)
-		must(register(t, entropytest.NewMemory()).Directives(t.Context(), entropy.DirectivesRequest{Incarnation: 1, Known: 2, Wait: job.Duration(time.Minute)}))
+		must(register(t, entropytest.NewMemory()).Directives(t.Context(), jobs.DirectivesRequest{Incarnation: 1, Known: 2, Wait: job.Duration(time.Minute)}))
 	})
 }
 
@@ -161,7 +163,7 @@ func TestJobsStartInOrderOfSubmission(t *testing.T) {
 		for _, sub := range []entropy.Submission{{ID: "z", Spec: spec}, {ID: "y", Spec: spec, Array: &entropy.ArraySpec{}}, {ID: "x", Spec: spec}} {
 			must(entropy.SpawnAll(ctx, m, []entropy.Submission{sub}))
 		}
-		got := must(w.Claim(ctx, entropy.ClaimRequest{Incarnation: 1, ClaimSeq: 1, Want: 2})).Assignments
+		got := must(w.Claim(ctx, jobs.ClaimRequest{Incarnation: 1, ClaimSeq: 1, Want: 2})).Assignments
 		equal(t, "the first two jobs", got[0].JobID+" "+got[1].JobID, "z y.0")
 	})
 }

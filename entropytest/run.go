@@ -16,6 +16,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/internal/handler/jobfunc"
@@ -24,12 +27,12 @@ import (
 
 // run is the execution of one assignment by the worker that [Serve] starts. It implements [job.Files].
 type run struct {
-	entropy.Assignment
+	jobs.Assignment
 	worker         *worker
 	attempt        *handler.Attempt
 	dir            string // temporary; holds inputs and artifacts
 	stdout, stderr output
-	progress       *entropy.Progress // guarded by worker.mu
+	progress       *jobs.Progress // guarded by worker.mu
 }
 
 // execute either refuses the assignment, or runs its handler and reports the result. When ctx ends, it stops the handler.
@@ -41,12 +44,12 @@ func (r *run) execute(ctx context.Context) (err error) {
 	defer os.RemoveAll(r.dir)
 	current, err := r.prepare(ctx)
 	if err != nil {
-		refusal := entropy.Refusal{JobID: r.JobID, AssignmentID: r.AssignmentID, Message: handler.Cut(err.Error())}
-		_, err = w.service.Refuse(ctx, entropy.RefuseRequest{Incarnation: w.incarnation, Items: []entropy.Refusal{refusal}})
+		refusal := jobs.Refusal{JobID: r.JobID, AssignmentID: r.AssignmentID, Message: handler.Cut(err.Error())}
+		_, err = w.service.Refuse(ctx, jobs.RefuseRequest{Incarnation: w.incarnation, Items: []jobs.Refusal{refusal}})
 		return err
 	}
 	held := entropy.Held{JobID: r.JobID, AssignmentID: r.AssignmentID}
-	acks, err := w.service.Ack(ctx, entropy.AckRequest{Incarnation: w.incarnation, Items: []entropy.Held{held}})
+	acks, err := w.service.Ack(ctx, jobs.AckRequest{Incarnation: w.incarnation, Items: []entropy.Held{held}})
 	if err != nil || acks[0].Error != nil { // the job may have been canceled since the claim
 		return err
 	}
@@ -54,7 +57,7 @@ func (r *run) execute(ctx context.Context) (err error) {
 	if limit := r.Spec.RunTimeout.D(); limit > 0 {
 		defer time.AfterFunc(limit, func() { r.attempt.Term(entropy.ReasonTimeout) }).Stop()
 	}
-	c := entropy.Completion{JobID: r.JobID, AssignmentID: r.AssignmentID, StartedAt: time.Now().UTC()}
+	c := jobs.Completion{JobID: r.JobID, AssignmentID: r.AssignmentID, StartedAt: time.Now().UTC()}
 	var call sync.WaitGroup
 	call.Go(func() { // the handler may end its goroutine, as t.Fatal does
 		r.attempt.Call(&c, func(ctx context.Context) (any, error) {
@@ -68,7 +71,7 @@ func (r *run) execute(ctx context.Context) (err error) {
 		return err
 	}
 	c.FinishedAt = time.Now().UTC()
-	c.Usage = &entropy.Usage{Wall: entropy.Duration(c.FinishedAt.Sub(c.StartedAt))}
+	c.Usage = &jobs.Usage{Wall: entropy.Duration(c.FinishedAt.Sub(c.StartedAt))}
 	return w.complete(ctx, c)
 }
 
@@ -96,17 +99,17 @@ func (r *run) prepare(ctx context.Context) (*job.Run, error) {
 		current.Env[name] = string(value)
 	}
 	if r.Spec.Actor {
-		who := entropy.Principal{Role: entropy.RoleJob, Name: string(r.JobID), Token: string(r.AssignmentID)}
+		who := core.Principal{Role: core.RoleJob, Name: string(r.JobID), Token: string(r.AssignmentID)}
 		current.Own = actorLab{r.worker.memory, who}
 		if depth := len(r.Ancestors); depth > 0 {
-			current.Env[entropy.EnvParentID] = string(r.Ancestors[depth-1])
+			current.Env[jobs.EnvParentID] = string(r.Ancestors[depth-1])
 		}
 	}
 	return current, nil
 }
 
 func readSecret(ref string) ([]byte, error) {
-	name, ok := strings.CutPrefix(ref, entropy.SecretFile)
+	name, ok := strings.CutPrefix(ref, jobs.SecretFile)
 	if !ok {
 		return nil, errors.New("entropytest stores no secrets; refer to a file instead")
 	}
@@ -114,7 +117,7 @@ func readSecret(ref string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return entropy.SecretText(b)
+	return auth.SecretText(b)
 }
 
 func (r *run) fetchInput(ctx context.Context, in entropy.Input) error {
@@ -132,13 +135,13 @@ func (r *run) fetchInput(ctx context.Context, in entropy.Input) error {
 }
 
 // stageArtifacts adds the files that the handler left to c, and uploads them.
-func (r *run) stageArtifacts(ctx context.Context, c *entropy.Completion) error {
+func (r *run) stageArtifacts(ctx context.Context, c *jobs.Completion) error {
 	files, err := collect.Gather(ctx, c, &r.Spec, collect.Wanted{Artifacts: r.artifacts()}, nil)
 	for i := 0; i < len(files) && err == nil; i++ {
 		var f *os.File
 		if f, err = collect.Open(files[i]); err == nil {
 			a := c.Artifacts[i]
-			upload := entropy.ArtifactUpload{JobID: r.JobID, AssignmentID: r.AssignmentID, SHA256: a.SHA256, Size: a.Size}
+			upload := jobs.ArtifactUpload{JobID: r.JobID, AssignmentID: r.AssignmentID, SHA256: a.SHA256, Size: a.Size}
 			_, err = r.worker.service.StageArtifact(ctx, upload, io.LimitReader(f, a.Size))
 			f.Close()
 		}
@@ -153,7 +156,7 @@ func (r *run) InputDir() string             { return filepath.Join(r.dir, "input
 func (r *run) Stdout() io.Writer            { return &r.stdout }
 func (r *run) Stderr() io.Writer            { return &r.stderr }
 func (r *run) Logger() *slog.Logger         { return slog.New(slog.NewTextHandler(&r.stderr, nil)) }
-func (r *run) Report(p entropy.Progress)    { r.worker.report(r, p) }
+func (r *run) Report(p jobs.Progress)       { r.worker.report(r, p) }
 
 // output collects one log of a run. It is safe for concurrent use.
 type output struct {
@@ -173,7 +176,7 @@ func (r *run) uploadLog(ctx context.Context, stream string, o *output) (err erro
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.text) > 0 {
-		_, err = r.worker.service.AppendLog(ctx, entropy.LogUpload{JobID: r.JobID, AssignmentID: r.AssignmentID, Stream: stream}, o.text)
+		_, err = r.worker.service.AppendLog(ctx, jobs.LogUpload{JobID: r.JobID, AssignmentID: r.AssignmentID, Stream: stream}, o.text)
 	}
 	return err
 }

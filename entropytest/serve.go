@@ -8,7 +8,9 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/job"
 )
@@ -16,7 +18,7 @@ import (
 const (
 	serveName  = "handlers" // name of the worker that [Serve] starts
 	serveSlots = 16         // how many jobs it runs at once
-	longPoll   = entropy.Duration(entropy.MaxWait)
+	longPoll   = entropy.Duration(service.MaxWait)
 )
 
 // Serve returns a [Memory] with one worker that runs the handlers as a real worker does: with
@@ -37,11 +39,11 @@ func Serve(t testing.TB, handlers ...job.Handler) job.Lab {
 		}
 		w.handlers[h.Name] = h.Do
 	}
-	registered, err := w.service.Register(context.Background(), entropy.Registration{
+	registered, err := w.service.Register(context.Background(), jobs.Registration{
 		Nonce: entropy.NewID(), KeyHash: KeyHash(serveName), BootID: "test", SpoolID: "test", Hostname: "test",
 		Version: "test", Slots: serveSlots, Handlers: slices.Sorted(maps.Keys(w.handlers)),
-		Labels:    map[string]string{entropy.LabelActors: "yes", entropy.LabelSecrets: "yes"},
-		Resources: entropy.Resources{entropy.ResourceCPU: entropy.CPUs(1 << 14), entropy.ResourceMemory: entropy.Bytes(1 << 44)},
+		Labels:    map[string]string{jobs.LabelActors: "yes", jobs.LabelSecrets: "yes"},
+		Resources: entropy.Resources{entropy.ResourceCPU: entropy.CPUs(1 << 14), jobs.ResourceMemory: entropy.Bytes(1 << 44)},
 	})
 	if err != nil {
 		t.Fatalf("register the worker of the handlers: %v", err)
@@ -62,7 +64,7 @@ func Serve(t testing.TB, handlers ...job.Handler) job.Lab {
 type worker struct {
 	t           testing.TB
 	memory      *Memory
-	service     entropy.WorkerService
+	service     service.WorkerService
 	handlers    map[string]job.Func
 	incarnation uint64
 	goroutines  sync.WaitGroup
@@ -85,7 +87,7 @@ func (w *worker) failed(ctx context.Context, err error) bool {
 // more jobs than the worker has slots.
 func (w *worker) claim(ctx context.Context) {
 	for seq := uint64(1); ctx.Err() == nil; seq++ {
-		reply, err := w.service.Claim(ctx, entropy.ClaimRequest{Incarnation: w.incarnation, ClaimSeq: seq, Want: serveSlots, Wait: longPoll})
+		reply, err := w.service.Claim(ctx, jobs.ClaimRequest{Incarnation: w.incarnation, ClaimSeq: seq, Want: serveSlots, Wait: longPoll})
 		if w.failed(ctx, err) {
 			return
 		}
@@ -107,7 +109,7 @@ func (w *worker) claim(ctx context.Context) {
 // followDirectives passes the control plane's stop directives to the handlers until ctx ends.
 func (w *worker) followDirectives(ctx context.Context) {
 	for known := uint64(0); ctx.Err() == nil; {
-		d, err := w.service.Directives(ctx, entropy.DirectivesRequest{Incarnation: w.incarnation, Known: known, Wait: longPoll})
+		d, err := w.service.Directives(ctx, jobs.DirectivesRequest{Incarnation: w.incarnation, Known: known, Wait: longPoll})
 		if w.failed(ctx, err) {
 			return
 		}
@@ -123,12 +125,12 @@ func (w *worker) followDirectives(ctx context.Context) {
 }
 
 // report sends a run's progress in a heartbeat at once, so that a test need not wait for it.
-func (w *worker) report(r *run, p entropy.Progress) {
+func (w *worker) report(r *run, p jobs.Progress) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r.progress = new(p.Bounded())
 	w.beats++
-	beat := entropy.Heartbeat{Incarnation: w.incarnation, Seq: w.beats}
+	beat := jobs.Heartbeat{Incarnation: w.incarnation, Seq: w.beats}
 	for id, r := range w.running {
 		beat.Held = append(beat.Held, entropy.Held{JobID: r.JobID, AssignmentID: id, Progress: r.progress})
 	}
@@ -136,13 +138,13 @@ func (w *worker) report(r *run, p entropy.Progress) {
 }
 
 // complete reports the end of a run.
-func (w *worker) complete(ctx context.Context, c entropy.Completion) error {
+func (w *worker) complete(ctx context.Context, c jobs.Completion) error {
 	w.mu.Lock()
 	w.completions++
 	c.SpoolID, c.CompletionSeq = "test", w.completions
 	w.mu.Unlock()
-	replies, err := w.service.Complete(ctx, entropy.CompleteRequest{Incarnation: w.incarnation, Items: []entropy.Completion{c}})
-	if err == nil && replies[0].Verdict != entropy.VerdictAccepted && replies[0].Verdict != entropy.VerdictSuperseded {
+	replies, err := w.service.Complete(ctx, jobs.CompleteRequest{Incarnation: w.incarnation, Items: []jobs.Completion{c}})
+	if err == nil && replies[0].Verdict != jobs.VerdictAccepted && replies[0].Verdict != jobs.VerdictSuperseded {
 		return entropy.Errorf(entropy.CodeInvalid, "the result of job %s was not accepted: %s", c.JobID, replies[0].Message)
 	}
 	return err
@@ -151,47 +153,47 @@ func (w *worker) complete(ctx context.Context, c entropy.Completion) error {
 // actorLab calls a Memory on behalf of one attempt of an actor. Unlike a real job token, it can access every job.
 type actorLab struct {
 	*Memory
-	who entropy.Principal
+	who core.Principal
 }
 
 // Submit implements [entropy.Service].
 func (l actorLab) Submit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
-	return l.Memory.Submit(entropy.WithPrincipal(ctx, l.who), subs)
+	return l.Memory.Submit(core.WithPrincipal(ctx, l.who), subs)
 }
 
-// Send implements [entropy.ActorService].
-func (l actorLab) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing) (entropy.Sent, error) {
-	return l.Memory.Send(entropy.WithPrincipal(ctx, l.who), to, m)
+// Send implements [jobs.ActorService].
+func (l actorLab) Send(ctx context.Context, to entropy.JobID, m jobs.Outgoing) (jobs.Sent, error) {
+	return l.Memory.Send(core.WithPrincipal(ctx, l.who), to, m)
 }
 
-// Reply implements [entropy.ActorService].
-func (l actorLab) Reply(ctx context.Context, id entropy.JobID, number uint64, r entropy.MailReply) error {
-	return l.Memory.Reply(entropy.WithPrincipal(ctx, l.who), id, number, r)
+// Reply implements [jobs.ActorService].
+func (l actorLab) Reply(ctx context.Context, id entropy.JobID, number uint64, r jobs.MailReply) error {
+	return l.Memory.Reply(core.WithPrincipal(ctx, l.who), id, number, r)
 }
 
-// DoneWithMail implements [entropy.ActorService].
-func (l actorLab) DoneWithMail(ctx context.Context, id entropy.JobID, d entropy.MailDone) error {
-	return l.Memory.DoneWithMail(entropy.WithPrincipal(ctx, l.who), id, d)
+// DoneWithMail implements [jobs.ActorService].
+func (l actorLab) DoneWithMail(ctx context.Context, id entropy.JobID, d jobs.MailDone) error {
+	return l.Memory.DoneWithMail(core.WithPrincipal(ctx, l.who), id, d)
 }
 
-// Receive implements entropy.ActorService.
-func (l actorLab) Receive(ctx context.Context, q entropy.MailQuery) (entropy.MailPage, error) {
-	return l.Memory.Receive(entropy.WithPrincipal(ctx, l.who), q)
+// Receive implements jobs.ActorService.
+func (l actorLab) Receive(ctx context.Context, q jobs.MailQuery) (jobs.MailPage, error) {
+	return l.Memory.Receive(core.WithPrincipal(ctx, l.who), q)
 }
 
-// SaveState implements entropy.StateService.
-func (l actorLab) SaveState(ctx context.Context, id entropy.JobID, s entropy.ActorState) error {
-	return l.Memory.SaveState(entropy.WithPrincipal(ctx, l.who), id, s)
+// SaveState implements jobs.StateService.
+func (l actorLab) SaveState(ctx context.Context, id entropy.JobID, s jobs.ActorState) error {
+	return l.Memory.SaveState(core.WithPrincipal(ctx, l.who), id, s)
 }
 
 // CommitTurns implements [jobs.TurnService].
 func (l actorLab) CommitTurns(ctx context.Context, id entropy.JobID, c jobs.TurnCommit) (jobs.TurnBatch, error) {
-	return l.Memory.CommitTurns(entropy.WithPrincipal(ctx, l.who), id, c)
+	return l.Memory.CommitTurns(core.WithPrincipal(ctx, l.who), id, c)
 }
 
 // SendNamed implements [jobs.KindService].
 func (l actorLab) SendNamed(ctx context.Context, m jobs.NamedMessage) (jobs.NamedReceipt, error) {
-	return l.Memory.SendNamed(entropy.WithPrincipal(ctx, l.who), m)
+	return l.Memory.SendNamed(core.WithPrincipal(ctx, l.who), m)
 }
 
 // Actor is like [entropy.Client.Actor].

@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
-// Service runs the conformance suite for implementations of [entropy.Service] and [entropy.WorkerService]. It calls
+// Service runs the conformance suite for implementations of [entropy.Service] and [service.WorkerService]. It calls
 // open once per subtest; open must return a fabric without jobs or workers, and register its cleanup with t.Cleanup.
 // The suite needs no fake clock, because it waits through the fabric's own blocking calls.
 func Service(t *testing.T, open func(t *testing.T) Fabric) {
@@ -63,7 +65,7 @@ type suite struct {
 // node is a registered worker.
 type node struct {
 	*suite
-	entropy.WorkerService
+	service.WorkerService
 	name        entropy.WorkerID
 	incarnation uint64
 	seq         uint64
@@ -128,8 +130,8 @@ func (s *suite) ended(id entropy.JobID, want entropy.State) *entropy.Job {
 	return done[0]
 }
 
-func (s *suite) registration(name entropy.WorkerID) entropy.Registration {
-	return entropy.Registration{Nonce: entropy.NewID(), KeyHash: s.KeyHash(name), BootID: "boot-" + string(name), SpoolID: "spool-" + string(name),
+func (s *suite) registration(name entropy.WorkerID) jobs.Registration {
+	return jobs.Registration{Nonce: entropy.NewID(), KeyHash: s.KeyHash(name), BootID: "boot-" + string(name), SpoolID: "spool-" + string(name),
 		Hostname: "host-" + string(name), Version: "test", Slots: 64, Labels: map[string]string{"zone": string(name)}}
 }
 
@@ -147,35 +149,35 @@ func (s *suite) node(name entropy.WorkerID) *node {
 }
 
 // claim sends the next claim and waits up to the given duration for assignments.
-func (n *node) claim(want int, wait time.Duration) []entropy.Assignment {
+func (n *node) claim(want int, wait time.Duration) []jobs.Assignment {
 	n.Helper()
 	n.seq++
-	reply, err := n.Claim(n.ctx, entropy.ClaimRequest{Incarnation: n.incarnation, ClaimSeq: n.seq, Want: want, Wait: entropy.Duration(wait)})
+	reply, err := n.Claim(n.ctx, jobs.ClaimRequest{Incarnation: n.incarnation, ClaimSeq: n.seq, Want: want, Wait: entropy.Duration(wait)})
 	n.must(err)
 	return reply.Assignments
 }
 
 // claimOne claims until it has an assignment.
-func (n *node) claimOne() entropy.Assignment {
+func (n *node) claimOne() jobs.Assignment {
 	n.Helper()
 	if got := n.claim(1, waitTimeout); len(got) == 1 {
 		return got[0]
 	}
 	n.Fatalf("worker %s was given no job in time", n.name)
-	return entropy.Assignment{}
+	return jobs.Assignment{}
 }
 
 // start claims a job and ACKs it.
-func (n *node) start() entropy.Assignment {
+func (n *node) start() jobs.Assignment {
 	n.Helper()
 	a := n.claimOne()
 	n.ack(a)
 	return a
 }
 
-func (n *node) ack(a entropy.Assignment) {
+func (n *node) ack(a jobs.Assignment) {
 	n.Helper()
-	res, err := n.Ack(n.ctx, entropy.AckRequest{Incarnation: n.incarnation, Items: []entropy.Held{{JobID: a.JobID, AssignmentID: a.AssignmentID}}})
+	res, err := n.Ack(n.ctx, jobs.AckRequest{Incarnation: n.incarnation, Items: []entropy.Held{{JobID: a.JobID, AssignmentID: a.AssignmentID}}})
 	n.must(err)
 	if len(res) != 1 || res[0].Error != nil || res[0].AssignmentID != a.AssignmentID {
 		n.Fatalf("ack: %+v", res)
@@ -183,26 +185,26 @@ func (n *node) ack(a entropy.Assignment) {
 }
 
 // completion returns a completion for the assignment with the given outcome.
-func (n *node) completion(a entropy.Assignment, outcome entropy.Outcome) entropy.Completion {
+func (n *node) completion(a jobs.Assignment, outcome jobs.Outcome) jobs.Completion {
 	n.completions++
 	now := time.Now().UTC().Truncate(time.Millisecond)
-	return entropy.Completion{JobID: a.JobID, AssignmentID: a.AssignmentID, SpoolID: "spool-" + string(n.name), CompletionSeq: n.completions,
+	return jobs.Completion{JobID: a.JobID, AssignmentID: a.AssignmentID, SpoolID: "spool-" + string(n.name), CompletionSeq: n.completions,
 		Outcome: outcome, StartedAt: now, FinishedAt: now}
 }
 
 // exit returns the completion of a process that exited with a code.
-func (n *node) exit(a entropy.Assignment, code int) entropy.Completion {
-	c := n.completion(a, entropy.OutcomeSucceeded)
+func (n *node) exit(a jobs.Assignment, code int) jobs.Completion {
+	c := n.completion(a, jobs.OutcomeSucceeded)
 	c.ExitCode = &code
 	if code != 0 {
-		c.Outcome, c.Reason = entropy.OutcomeFailed, entropy.ReasonExit
+		c.Outcome, c.Reason = jobs.OutcomeFailed, entropy.ReasonExit
 	}
 	return c
 }
 
-func (n *node) complete(c entropy.Completion) entropy.CompletionReply {
+func (n *node) complete(c jobs.Completion) jobs.CompletionReply {
 	n.Helper()
-	replies, err := n.Complete(n.ctx, entropy.CompleteRequest{Incarnation: n.incarnation, Items: []entropy.Completion{c}})
+	replies, err := n.Complete(n.ctx, jobs.CompleteRequest{Incarnation: n.incarnation, Items: []jobs.Completion{c}})
 	n.must(err)
 	if len(replies) != 1 || replies[0].AssignmentID != c.AssignmentID {
 		n.Fatalf("complete: %+v", replies)
@@ -211,18 +213,18 @@ func (n *node) complete(c entropy.Completion) entropy.CompletionReply {
 }
 
 // accept sends a completion and fails the test unless it is accepted.
-func (n *node) accept(c entropy.Completion) {
+func (n *node) accept(c jobs.Completion) {
 	n.Helper()
-	if r := n.complete(c); r.Verdict != entropy.VerdictAccepted {
+	if r := n.complete(c); r.Verdict != jobs.VerdictAccepted {
 		n.Fatalf("complete: %+v, want accepted", r)
 	}
 }
 
 // stage uploads content for an assignment and returns it as an artifact.
-func (n *node) stage(a entropy.Assignment, name string, content []byte) entropy.Artifact {
+func (n *node) stage(a jobs.Assignment, name string, content []byte) entropy.Artifact {
 	n.Helper()
 	art := entropy.Artifact{Name: name, SHA256: hash(content), Size: int64(len(content))}
-	u := entropy.ArtifactUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, SHA256: art.SHA256, Size: art.Size}
+	u := jobs.ArtifactUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, SHA256: art.SHA256, Size: art.Size}
 	staged, err := n.StageArtifact(n.ctx, u, bytes.NewReader(content))
 	n.must(err)
 	if staged != art.Size {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // restartEnvelope is a hand-written request to restart a job.
@@ -41,7 +42,7 @@ func (s *suite) requestFails(envelope string, codes ...entropy.Code) {
 func testActions(s *suite) {
 	first := s.request(restartEnvelope)
 	a := first.Action
-	if first.Duplicate || a.State != entropy.ActionRequested || a.Spec.Command != "restart_job" || a.Target != "job:abc123" || a.Tenant != "foo" ||
+	if first.Duplicate || a.State != actions.ActionRequested || a.Spec.Command != "restart_job" || a.Target != "job:abc123" || a.Tenant != "foo" ||
 		a.Priority <= 0 || a.CorrelationID != "slot:2025-08-10T16:30Z" || !a.Deadline.Equal(a.StoredAt.Add(600e9)) || a.CreatedAt.Year() == 2025 {
 		s.Fatalf("requested %+v", a)
 	}
@@ -74,10 +75,10 @@ func (s *suite) listsActions(foo, bar entropy.ActionID) {
 		want []entropy.ActionID
 	}{
 		{entropy.ActionFilter{}, []entropy.ActionID{"mine", bar, foo}},
-		{entropy.ActionFilter{Command: "restart_job", States: []entropy.ActionState{entropy.ActionRequested}}, []entropy.ActionID{bar, foo}},
+		{entropy.ActionFilter{Command: "restart_job", States: []actions.ActionState{actions.ActionRequested}}, []entropy.ActionID{bar, foo}},
 		{entropy.ActionFilter{Tenant: "foo"}, []entropy.ActionID{foo}},
 		{entropy.ActionFilter{CorrelationID: "slot:2025-08-10T16:30Z"}, []entropy.ActionID{bar, foo}},
-		{entropy.ActionFilter{Target: "job:abc123", States: []entropy.ActionState{entropy.ActionFailed}}, nil},
+		{entropy.ActionFilter{Target: "job:abc123", States: []actions.ActionState{actions.ActionFailed}}, nil},
 	} {
 		page, err := s.Service.Actions(s.ctx, c.f)
 		s.must(err)
@@ -110,20 +111,20 @@ func (s *suite) listsActions(foo, bar entropy.ActionID) {
 func testActionCancel(s *suite) {
 	s.request(`{"id":"a","event_type":"action.requested","correlation_id":"c-1","attrs":{"command":"notify"}}`)
 	for range 2 { // repeating the call is harmless
-		info, err := s.Service.SetAction(s.ctx, "a", entropy.ActionCancel, entropy.Operation{Reason: "never mind"})
+		info, err := s.Service.SetAction(s.ctx, "a", actions.ActionCancel, entropy.Operation{Reason: "never mind"})
 		s.must(err)
-		if info.State != entropy.ActionCanceled || info.Message != "never mind" || info.FinishedAt == nil {
+		if info.State != actions.ActionCanceled || info.Message != "never mind" || info.FinishedAt == nil {
 			s.Fatalf("canceled %+v", info)
 		}
 	}
 	info, err := s.Service.WaitAction(s.ctx, "a", waitTimeout)
 	s.must(err)
-	if info.State != entropy.ActionCanceled {
+	if info.State != actions.ActionCanceled {
 		s.Fatalf("waited for %+v", info)
 	}
-	_, err = s.Service.SetAction(s.ctx, "a", entropy.ActionApprove, entropy.Operation{})
+	_, err = s.Service.SetAction(s.ctx, "a", actions.ActionApprove, entropy.Operation{})
 	s.wantCode(err, entropy.CodeConflict)
-	_, err = s.Service.SetAction(s.ctx, "nobody", entropy.ActionCancel, entropy.Operation{})
+	_, err = s.Service.SetAction(s.ctx, "nobody", actions.ActionCancel, entropy.Operation{})
 	s.wantCode(err, entropy.CodeNotFound)
 	_, err = s.Service.SetAction(s.ctx, "a", "explode", entropy.Operation{})
 	s.wantCode(err, entropy.CodeInvalid, entropy.CodeNotFound)
@@ -133,7 +134,7 @@ func testActionCancel(s *suite) {
 			s.Fatalf("%s does not say what it belongs to: %s", e.Type, e.Attrs)
 		}
 	}
-	if n := len(events); n != 2 && n != 3 || events[0].Type != entropy.ActionRequestedType || events[n-1].Type != entropy.ActionCanceledType {
+	if n := len(events); n != 2 && n != 3 || events[0].Type != actions.ActionRequestedType || events[n-1].Type != actions.ActionCanceledType {
 		s.Fatalf("events %+v", events)
 	}
 }
@@ -141,15 +142,15 @@ func testActionCancel(s *suite) {
 // proves A-7: the requester of an action can reject it but cannot approve it
 func testActionApproval(s *suite) {
 	r := s.request(`{"id":"a","event_type":"action.requested","attrs":{"command":"notify","approval":true}}`)
-	if r.Action.State != entropy.ActionAwaiting {
+	if r.Action.State != actions.ActionAwaiting {
 		s.Fatalf("requested %+v", r.Action)
 	}
-	_, err := s.Service.SetAction(s.ctx, "a", entropy.ActionApprove, entropy.Operation{})
+	_, err := s.Service.SetAction(s.ctx, "a", actions.ActionApprove, entropy.Operation{})
 	s.wantCode(err, entropy.CodeForbidden)
 	for range 2 {
-		info, err := s.Service.SetAction(s.ctx, "a", entropy.ActionReject, entropy.Operation{Reason: "no"})
+		info, err := s.Service.SetAction(s.ctx, "a", actions.ActionReject, entropy.Operation{Reason: "no"})
 		s.must(err)
-		if info.State != entropy.ActionFailed || info.Reason != entropy.FailedRejected || info.Message != "no" {
+		if info.State != actions.ActionFailed || info.Reason != actions.FailedRejected || info.Message != "no" {
 			s.Fatalf("rejected %+v", info)
 		}
 	}
@@ -170,7 +171,7 @@ func testDeadLetters(s *suite) {
 	for _, id := range []entropy.ActionID{"a", "b"} {
 		info, err := s.Service.WaitAction(s.ctx, id, waitTimeout)
 		s.must(err)
-		if info.State != entropy.ActionFailed || info.Reason != entropy.FailedExpired {
+		if info.State != actions.ActionFailed || info.Reason != actions.FailedExpired {
 			s.Fatalf("ended as %+v", info)
 		}
 	}
@@ -190,7 +191,7 @@ func testDeadLetters(s *suite) {
 	for range 2 {
 		d, err := s.Service.DropDeadLetter(s.ctx, "b", entropy.Operation{})
 		s.must(err)
-		if d.State != entropy.DeadLetterGone || d.ClosedAt == nil {
+		if d.State != actions.DeadLetterGone || d.ClosedAt == nil {
 			s.Fatalf("dropped %+v", d)
 		}
 	}
@@ -204,7 +205,7 @@ func testDeadLetters(s *suite) {
 	s.must(err)
 	all, err := s.Service.DeadLetters(s.ctx, entropy.DeadLetterFilter{All: true})
 	s.must(err)
-	if d.State != entropy.DeadLetterAgain || d.Replay != first.Action.ID || len(all.Letters) < 2 {
+	if d.State != actions.DeadLetterAgain || d.Replay != first.Action.ID || len(all.Letters) < 2 {
 		s.Fatalf("%+v of %d", d, len(all.Letters))
 	}
 }
@@ -230,7 +231,7 @@ func testActionRefused(s *suite) {
 			s.Fatalf("%v does not name %q", err, why)
 		}
 	}
-	huge := `{"id":"x","event_type":"action.requested","attrs":{"command":"a","args":{"x":"` + strings.Repeat("x", entropy.MaxActionSize) + `"}}}`
+	huge := `{"id":"x","event_type":"action.requested","attrs":{"command":"a","args":{"x":"` + strings.Repeat("x", actions.MaxActionSize) + `"}}}`
 	s.requestFails(huge, entropy.CodeTooLarge)
 	page, err := s.Service.Actions(s.ctx, entropy.ActionFilter{})
 	s.must(err)
@@ -243,8 +244,8 @@ func testActionRefused(s *suite) {
 func testCommandPolicy(s *suite) {
 	p, err := s.Service.Policy(s.ctx)
 	s.must(err)
-	p.Commands = map[string]entropy.CommandPolicy{"danger": {Mode: entropy.CommandDeny}, "deploy": {Mode: entropy.CommandDryRun, Rate: 2, Burst: 3, BreakAfter: 4},
-		entropy.AnyCommand: {Mode: entropy.CommandAsk}}
+	p.Commands = map[string]actions.CommandPolicy{"danger": {Mode: actions.CommandDeny}, "deploy": {Mode: actions.CommandDryRun, Rate: 2, Burst: 3, BreakAfter: 4},
+		actions.AnyCommand: {Mode: actions.CommandAsk}}
 	set, err := s.Service.SetPolicy(s.ctx, p, entropy.Operation{})
 	s.must(err)
 	if set.Commands["deploy"].Burst != 3 || set.Commands["deploy"].BreakAfter != 4 {
@@ -254,16 +255,16 @@ func testCommandPolicy(s *suite) {
 	s.requestFails(`{"id":"b","event_type":"action.requested","attrs":{"command":"deploy"}}`, entropy.CodeForbidden)
 	for id, want := range map[string]struct {
 		command string
-		state   entropy.ActionState
+		state   actions.ActionState
 	}{
-		"c": {`"deploy","dry_run":true`, entropy.ActionRequested}, "d": {`"other"`, entropy.ActionAwaiting}, "e": {`"other","dry_run":true`, entropy.ActionRequested},
+		"c": {`"deploy","dry_run":true`, actions.ActionRequested}, "d": {`"other"`, actions.ActionAwaiting}, "e": {`"other","dry_run":true`, actions.ActionRequested},
 	} {
 		if r := s.request(`{"id":"` + id + `","event_type":"action.requested","attrs":{"command":` + want.command + `}}`); r.Action.State != want.state {
 			s.Fatalf("%s is %s, want %s", want.command, r.Action.State, want.state)
 		}
 	}
 	p = set
-	p.Commands = map[string]entropy.CommandPolicy{"a b": {}}
+	p.Commands = map[string]actions.CommandPolicy{"a b": {}}
 	_, err = s.Service.SetPolicy(s.ctx, p, entropy.Operation{})
 	s.wantCode(err, entropy.CodeInvalid)
 }

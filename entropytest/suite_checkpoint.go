@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // saving is the spec of a job that saves checkpoints.
@@ -17,28 +19,28 @@ func saving(p entropy.CheckpointPolicy) entropy.JobSpec {
 }
 
 // manifest builds a one-file checkpoint and returns its manifest and its parts, keyed by hash.
-func (s *suite) manifest(content string) (entropy.CheckpointPart, map[string][]byte) {
+func (s *suite) manifest(content string) (jobs.CheckpointPart, map[string][]byte) {
 	s.Helper()
-	pack := entropy.CheckpointPart{SHA256: hash([]byte(content)), Size: int64(len(content))}
-	m := entropy.CheckpointManifest{Format: entropy.CheckpointFormat, ChunkSize: 8192, Packs: []entropy.CheckpointPart{pack},
-		Files: []entropy.CheckpointFile{{Path: "state", Mode: 0o644, Size: pack.Size,
-			Chunks: entropy.ChunkList(nil).Append(entropy.Chunk{SHA256: sha256.Sum256([]byte(content)), Size: uint32(pack.Size)})}}}
+	pack := jobs.CheckpointPart{SHA256: hash([]byte(content)), Size: int64(len(content))}
+	m := jobs.CheckpointManifest{Format: jobs.CheckpointFormat, ChunkSize: 8192, Packs: []jobs.CheckpointPart{pack},
+		Files: []jobs.CheckpointFile{{Path: "state", Mode: 0o644, Size: pack.Size,
+			Chunks: jobs.ChunkList(nil).Append(jobs.Chunk{SHA256: sha256.Sum256([]byte(content)), Size: uint32(pack.Size)})}}}
 	b, part, err := m.Encode()
 	s.must(err)
 	return part, map[string][]byte{pack.SHA256: []byte(content), part.SHA256: b}
 }
 
-func (n *node) put(a entropy.Assignment, content []byte) error {
-	return n.PutCheckpointPart(n.ctx, entropy.CheckpointUpload{JobID: a.JobID, AssignmentID: a.AssignmentID,
-		CheckpointPart: entropy.CheckpointPart{SHA256: hash(content), Size: int64(len(content))}}, bytes.NewReader(content))
+func (n *node) put(a jobs.Assignment, content []byte) error {
+	return n.PutCheckpointPart(n.ctx, jobs.CheckpointUpload{JobID: a.JobID, AssignmentID: a.AssignmentID,
+		CheckpointPart: jobs.CheckpointPart{SHA256: hash(content), Size: int64(len(content))}}, bytes.NewReader(content))
 }
 
-func (n *node) commit(a entropy.Assignment, seq uint64, m entropy.CheckpointPart) (entropy.CheckpointReply, error) {
-	return n.CommitCheckpoint(n.ctx, entropy.CheckpointCommit{JobID: a.JobID, AssignmentID: a.AssignmentID, Seq: seq, Manifest: m, Uploaded: 7})
+func (n *node) commit(a jobs.Assignment, seq uint64, m jobs.CheckpointPart) (jobs.CheckpointReply, error) {
+	return n.CommitCheckpoint(n.ctx, jobs.CheckpointCommit{JobID: a.JobID, AssignmentID: a.AssignmentID, Seq: seq, Manifest: m, Uploaded: 7})
 }
 
 // save stores and commits a checkpoint of one file.
-func (n *node) save(a entropy.Assignment, seq uint64, content string) entropy.CheckpointPart {
+func (n *node) save(a jobs.Assignment, seq uint64, content string) jobs.CheckpointPart {
 	n.Helper()
 	m, parts := n.manifest(content)
 	for _, b := range parts {
@@ -61,7 +63,7 @@ func testCheckpoints(s *suite) {
 	if len(a.Checkpoints) != 0 {
 		s.Fatalf("a new job resumes from %+v", a.Checkpoints)
 	}
-	s.must(w.OfferCheckpoint(s.ctx, entropy.CheckpointOffer{JobID: id, AssignmentID: a.AssignmentID, Size: 3, Upload: 3}))
+	s.must(w.OfferCheckpoint(s.ctx, jobs.CheckpointOffer{JobID: id, AssignmentID: a.AssignmentID, Size: 3, Upload: 3}))
 	m, parts := s.manifest("one")
 	for range parts {
 		reply, err := w.commit(a, 1, m)
@@ -69,7 +71,7 @@ func testCheckpoints(s *suite) {
 		if len(reply.Missing) != 1 || parts[reply.Missing[0]] == nil {
 			s.Fatalf("missing %+v", reply)
 		}
-		wrong := entropy.CheckpointUpload{JobID: id, AssignmentID: a.AssignmentID, CheckpointPart: entropy.CheckpointPart{SHA256: reply.Missing[0], Size: 5}}
+		wrong := jobs.CheckpointUpload{JobID: id, AssignmentID: a.AssignmentID, CheckpointPart: jobs.CheckpointPart{SHA256: reply.Missing[0], Size: 5}}
 		s.wantCode(w.PutCheckpointPart(s.ctx, wrong, strings.NewReader("wrong")), entropy.CodeInvalid)
 		s.must(w.put(a, parts[reply.Missing[0]]))
 	}
@@ -121,9 +123,9 @@ func testCheckpointFence(s *suite) {
 	s.wantCode(err, entropy.CodeForbidden)
 	_, err = thief.OpenCheckpointPart(s.ctx, id, a.AssignmentID, m.SHA256)
 	s.wantCode(err, entropy.CodeForbidden)
-	s.wantCode(thief.OfferCheckpoint(s.ctx, entropy.CheckpointOffer{JobID: id, AssignmentID: a.AssignmentID, Refused: "no"}), entropy.CodeForbidden)
+	s.wantCode(thief.OfferCheckpoint(s.ctx, jobs.CheckpointOffer{JobID: id, AssignmentID: a.AssignmentID, Refused: "no"}), entropy.CodeForbidden)
 	// The retry would wait for a different worker, w2, if one were available.
-	_, err = s.Service.SetWorker(s.ctx, "w2", entropy.WorkerDrain, entropy.Operation{})
+	_, err = s.Service.SetWorker(s.ctx, "w2", jobs.WorkerDrain, entropy.Operation{})
 	s.must(err)
 	w.accept(w.exit(a, 1))
 	second := w.start()
@@ -146,13 +148,13 @@ func testCheckpointRefused(s *suite) {
 	a := w.start()
 	w.save(a, 1, "one")
 	for range 2 {
-		err := w.OfferCheckpoint(s.ctx, entropy.CheckpointOffer{JobID: id, AssignmentID: a.AssignmentID, Size: 11, Upload: 1})
+		err := w.OfferCheckpoint(s.ctx, jobs.CheckpointOffer{JobID: id, AssignmentID: a.AssignmentID, Size: 11, Upload: 1})
 		s.wantCode(err, entropy.CodeTooLarge)
 	}
-	s.must(w.OfferCheckpoint(s.ctx, entropy.CheckpointOffer{JobID: id, AssignmentID: a.AssignmentID, Refused: "again"}))
+	s.must(w.OfferCheckpoint(s.ctx, jobs.CheckpointOffer{JobID: id, AssignmentID: a.AssignmentID, Refused: "again"}))
 	refusals := 0
-	for _, e := range s.events(entropy.Entity(entropy.KindJob, string(id))) {
-		if e.Type == entropy.JobCheckpointRefused {
+	for _, e := range s.events(core.Entity(entropy.KindJob, string(id))) {
+		if e.Type == jobs.JobCheckpointRefused {
 			refusals++
 		}
 	}
@@ -166,11 +168,11 @@ func testCheckpointRefused(s *suite) {
 	w.accept(w.exit(a, 0))
 	plain := s.submit(command("true"))
 	b := w.start()
-	s.wantCode(w.OfferCheckpoint(s.ctx, entropy.CheckpointOffer{JobID: plain, AssignmentID: b.AssignmentID, Size: 1, Upload: 1}), entropy.CodeInvalid)
+	s.wantCode(w.OfferCheckpoint(s.ctx, jobs.CheckpointOffer{JobID: plain, AssignmentID: b.AssignmentID, Size: 1, Upload: 1}), entropy.CodeInvalid)
 	s.wantCode(w.put(b, []byte("x")), entropy.CodeInvalid)
 	w.accept(w.exit(b, 0))
 	if slices.ContainsFunc(s.events(""), func(e entropy.Event) bool {
-		return e.Type == entropy.JobCheckpointed && e.EntityID == entropy.Entity(entropy.KindJob, string(plain))
+		return e.Type == jobs.JobCheckpointed && e.EntityID == core.Entity(entropy.KindJob, string(plain))
 	}) {
 		s.Error("a job without the policy saved a checkpoint")
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves P-2, O-1: the event feed is ordered, has no gaps, and can be resumed from any position
@@ -62,8 +64,8 @@ func testEventsFilter(s *suite) {
 		f    entropy.EventFilter
 		want int
 	}{
-		{entropy.EventFilter{Entity: entropy.Entity(entropy.KindJob, string(a))}, 4},
-		{entropy.EventFilter{Entity: entropy.Entity(entropy.KindJob, string(b))}, 1},
+		{entropy.EventFilter{Entity: core.Entity(entropy.KindJob, string(a))}, 4},
+		{entropy.EventFilter{Entity: core.Entity(entropy.KindJob, string(b))}, 1},
 		{entropy.EventFilter{Type: entropy.JobSubmitted}, 2},
 		{entropy.EventFilter{Type: "job."}, 5},
 		{entropy.EventFilter{Type: "worker."}, 1},
@@ -93,7 +95,7 @@ func testEventsPosition(s *suite) {
 		got <- next
 	}()
 	id := s.submit(command("true"))
-	if next := <-got; len(next.Events) == 0 || next.Events[0].EntityID != entropy.Entity(entropy.KindJob, string(id)) || next.Events[0].Seq != page.Next.Seq+1 {
+	if next := <-got; len(next.Events) == 0 || next.Events[0].EntityID != core.Entity(entropy.KindJob, string(id)) || next.Events[0].Seq != page.Next.Seq+1 {
 		s.Fatalf("after the end: %+v", next)
 	}
 	_, err = s.Service.Events(s.ctx, entropy.EventFilter{After: entropy.Position{Epoch: page.Next.Epoch + 7, Seq: 1}})
@@ -109,7 +111,7 @@ func testLogs(s *suite) {
 	a := w.start()
 	put := func(offset int64, text string, want int64) {
 		s.Helper()
-		got, err := w.AppendLog(s.ctx, entropy.LogUpload{JobID: id, AssignmentID: a.AssignmentID, Stream: "stdout", Offset: offset}, []byte(text))
+		got, err := w.AppendLog(s.ctx, jobs.LogUpload{JobID: id, AssignmentID: a.AssignmentID, Stream: "stdout", Offset: offset}, []byte(text))
 		s.must(err)
 		if got != want {
 			s.Fatalf("append %q at %d: stored %d, want %d", text, offset, got, want)
@@ -144,7 +146,7 @@ func testLogs(s *suite) {
 	if c := get(entropy.LogQuery{Offset: 6, Attempt: 1}); string(c.Data) != "world\x00\xff\n" || !c.EOF {
 		s.Fatalf("after the end: %+v", c)
 	}
-	_, err := w.AppendLog(s.ctx, entropy.LogUpload{JobID: id, AssignmentID: a.AssignmentID, Stream: "stdout", Offset: 14}, []byte("late"))
+	_, err := w.AppendLog(s.ctx, jobs.LogUpload{JobID: id, AssignmentID: a.AssignmentID, Stream: "stdout", Offset: 14}, []byte("late"))
 	s.wantCode(err, entropy.CodeSuperseded)
 }
 
@@ -164,7 +166,7 @@ func testLogsFollow(s *suite) {
 	a := w.start()
 	var want strings.Builder
 	for _, line := range []string{"one\n", "two\n", "three\n"} {
-		_, err := w.AppendLog(s.ctx, entropy.LogUpload{JobID: id, AssignmentID: a.AssignmentID, Stream: "stdout", Offset: int64(want.Len())}, []byte(line))
+		_, err := w.AppendLog(s.ctx, jobs.LogUpload{JobID: id, AssignmentID: a.AssignmentID, Stream: "stdout", Offset: int64(want.Len())}, []byte(line))
 		s.must(err)
 		want.WriteString(line)
 	}
@@ -180,7 +182,7 @@ func testArtifacts(s *suite) {
 	w := s.node("w1")
 	a := w.start()
 	content := bytes.Repeat([]byte("0123456789abcdef"), 5000)
-	u := entropy.ArtifactUpload{JobID: id, AssignmentID: a.AssignmentID, SHA256: hash(content), Size: int64(len(content))}
+	u := jobs.ArtifactUpload{JobID: id, AssignmentID: a.AssignmentID, SHA256: hash(content), Size: int64(len(content))}
 	put := func(offset, end, want int64) {
 		s.Helper()
 		u.Offset = offset
@@ -197,7 +199,7 @@ func testArtifacts(s *suite) {
 	put(50_000, u.Size, u.Size)
 	put(0, u.Size, u.Size)
 
-	bad := entropy.ArtifactUpload{JobID: id, AssignmentID: a.AssignmentID, SHA256: hash([]byte("right")), Size: 5}
+	bad := jobs.ArtifactUpload{JobID: id, AssignmentID: a.AssignmentID, SHA256: hash([]byte("right")), Size: 5}
 	_, err := w.StageArtifact(s.ctx, bad, strings.NewReader("wrong"))
 	s.wantCode(err, entropy.CodeInvalid)
 	staged, err := w.StageArtifact(s.ctx, bad, strings.NewReader("right"))
@@ -235,7 +237,7 @@ func testArtifactMissing(s *suite) {
 	a := w.start()
 	c := w.exit(a, 0)
 	c.Artifacts = []entropy.Artifact{{Name: "f", SHA256: hash([]byte("content")), Size: 7}}
-	if r := w.complete(c); r.Verdict != entropy.VerdictReupload || !slices.Equal(r.Missing, []string{c.Artifacts[0].SHA256}) {
+	if r := w.complete(c); r.Verdict != jobs.VerdictReupload || !slices.Equal(r.Missing, []string{c.Artifacts[0].SHA256}) {
 		s.Fatalf("complete without the artifact: %+v", r)
 	}
 	s.wantState(id, entropy.Running)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // after adds dependencies to spec. "id" waits for success, and "id:end" for any outcome.
@@ -31,7 +33,7 @@ func (s *suite) becomes(id entropy.JobID, want entropy.State) *entropy.Job {
 		if j.State == want {
 			return j
 		}
-		page, err := s.Service.Events(s.ctx, entropy.EventFilter{After: after, Entity: entropy.Entity(entropy.KindJob, string(id)), Wait: waitTimeout})
+		page, err := s.Service.Events(s.ctx, entropy.EventFilter{After: after, Entity: core.Entity(entropy.KindJob, string(id)), Wait: waitTimeout})
 		s.must(err)
 		if after = page.Next; len(page.Events) == 0 {
 			s.Fatalf("job %s is %s (%s), want %s", id, j.State, j.Message, want)
@@ -150,7 +152,7 @@ func testGroupRefused(s *suite) {
 			entropy.CodeInvalid, "index"},
 		"two kinds": {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: once(), Array: &entropy.ArraySpec{Last: 3, Lines: []string{"x"}}}},
 			entropy.CodeInvalid, "not both"},
-		"heavy": {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: heavy(), Array: &entropy.ArraySpec{Last: entropy.MaxArray - 1}}},
+		"heavy": {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: heavy(), Array: &entropy.ArraySpec{Last: jobs.MaxArray - 1}}},
 			entropy.CodeTooLarge, "MiB"},
 		"long": {[]entropy.Submission{sub("g1", once()), {ID: entropy.JobID(strings.Repeat("x", 63)), Spec: once(), Array: &entropy.ArraySpec{Last: 1}}},
 			entropy.CodeInvalid, "member"},
@@ -231,11 +233,11 @@ func testArray(s *suite) {
 		s.Fatalf("IDs %v", ids)
 	}
 	j := s.job("arr.3")
-	if !slices.Equal(j.Spec.Command, []string{"run", "3", "x3y"}) || j.Spec.Env[entropy.EnvIndex] != "3" ||
+	if !slices.Equal(j.Spec.Command, []string{"run", "3", "x3y"}) || j.Spec.Env[jobs.EnvIndex] != "3" ||
 		j.Spec.Array == nil || *j.Spec.Array != (entropy.ArrayMember{Of: "arr", Index: 3}) {
 		s.Fatalf("member: %+v", j.Spec)
 	}
-	if j := s.job("lines.2"); !slices.Equal(j.Spec.Command, []string{"run", "{}", "{}"}) || j.Spec.Env[entropy.EnvLine] != "{}" || !j.Held {
+	if j := s.job("lines.2"); !slices.Equal(j.Spec.Command, []string{"run", "{}", "{}"}) || j.Spec.Env[jobs.EnvLine] != "{}" || !j.Held {
 		s.Fatalf("member of lines: %+v", j.Spec)
 	}
 	if plain := s.job(s.submit(entropy.JobSpec{Command: []string{"echo", "{}"}, Queue: "other"})); plain.Spec.Command[1] != "{}" {
@@ -464,7 +466,7 @@ func testDependencyAndDelay(s *suite) {
 	n.run(0)
 	s.becomes(s.submit(after(once(), up)), entropy.Pending)
 	for s.job(down).Blocked { // ends with the job's unblocked event or the suite's timeout
-		_, err := s.Service.Events(s.ctx, entropy.EventFilter{Entity: entropy.Entity(entropy.KindJob, string(down)), Type: entropy.JobUnblocked, Wait: waitTimeout})
+		_, err := s.Service.Events(s.ctx, entropy.EventFilter{Entity: core.Entity(entropy.KindJob, string(down)), Type: jobs.JobUnblocked, Wait: waitTimeout})
 		s.must(err)
 	}
 	s.wantState(down, entropy.Scheduled)

@@ -9,13 +9,15 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves J-5
 func testSubmit(s *suite) {
 	id := s.submit(command("echo", "hello"))
 	j := s.wantState(id, entropy.Pending)
-	if j.ID != id || j.QueueName() != entropy.DefaultQueue || j.CreatedAt.IsZero() ||
+	if j.ID != id || j.QueueName() != jobs.DefaultQueue || j.CreatedAt.IsZero() ||
 		j.EligibleAt == nil || !slices.Equal(j.Spec.Command, []string{"echo", "hello"}) {
 		s.Fatalf("job: %+v", j)
 	}
@@ -98,7 +100,7 @@ func testNotFound(s *suite) {
 	s.wantCode(err, entropy.CodeNotFound)
 	_, _, err = s.Service.OpenArtifact(s.ctx, "nope", "out.txt")
 	s.wantCode(err, entropy.CodeNotFound)
-	_, err = s.Service.SetWorker(s.ctx, "nope", entropy.WorkerDrain, entropy.Operation{})
+	_, err = s.Service.SetWorker(s.ctx, "nope", jobs.WorkerDrain, entropy.Operation{})
 	s.wantCode(err, entropy.CodeNotFound)
 	_, err = s.Worker("w1").OpenBlob(s.ctx, hash([]byte("nope")))
 	s.wantCode(err, entropy.CodeNotFound, entropy.CodeUnauthorized) // an unregistered worker may be rejected before the lookup
@@ -175,13 +177,13 @@ func testLife(s *suite) {
 		s.Fatalf("succeeded: %+v", j)
 	}
 	var types []string
-	for i, e := range s.events(entropy.Entity(entropy.KindJob, string(id))) {
+	for i, e := range s.events(core.Entity(entropy.KindJob, string(id))) {
 		types = append(types, e.Type)
 		if e.Version != uint64(i+1) || e.ID == "" || e.Seq == 0 || e.TS.IsZero() || e.Source.System == "" {
 			s.Errorf("event %d: %+v", i, e)
 		}
 	}
-	if want := []string{entropy.JobSubmitted, entropy.JobAssigned, entropy.JobStarted, entropy.JobSucceeded}; !slices.Equal(types, want) {
+	if want := []string{entropy.JobSubmitted, entropy.JobAssigned, jobs.JobStarted, entropy.JobSucceeded}; !slices.Equal(types, want) {
 		s.Errorf("events %v, want %v", types, want)
 	}
 }
@@ -197,7 +199,7 @@ func testJobRoundTrip(s *suite) {
 		Inputs: []entropy.Input{{Path: "in/put.txt", SHA256: hash(content), Size: 5, Mode: 0o755}}, Artifacts: []string{"*.txt"},
 		Retry: entropy.RetryPolicy{MaxAttempts: 4, MaxLosses: 6, Backoff: entropy.Duration(time.Second),
 			BackoffCap: entropy.Duration(time.Minute), NonRetryable: []int{2, 64}},
-		Disconnect: entropy.Disconnect{Worker: entropy.DisconnectContinue, ReassignAfter: entropy.Duration(time.Second), LateResult: entropy.LateDiscard},
+		Disconnect: entropy.Disconnect{Worker: jobs.DisconnectContinue, ReassignAfter: entropy.Duration(time.Second), LateResult: jobs.LateDiscard},
 		RunTimeout: entropy.Duration(90 * time.Second), AckTimeout: entropy.Duration(20 * time.Second), QueueTimeout: entropy.Duration(time.Hour),
 		Grace: entropy.Duration(1500 * time.Millisecond), NotAfter: &deadline,
 	}
@@ -227,9 +229,9 @@ func testResult(s *suite) {
 	if string(a.Spec.Payload) != `{"n":12}` || a.Spec.Handler != "square" {
 		s.Fatalf("assignment: %+v", a)
 	}
-	c := n.completion(a, entropy.OutcomeSucceeded)
+	c := n.completion(a, jobs.OutcomeSucceeded)
 	c.Result = json.RawMessage(`{"n":144}`)
-	c.Usage = &entropy.Usage{UserCPU: entropy.Duration(time.Millisecond), MaxRSS: 1 << 20, Wall: entropy.Duration(time.Second)}
+	c.Usage = &jobs.Usage{UserCPU: entropy.Duration(time.Millisecond), MaxRSS: 1 << 20, Wall: entropy.Duration(time.Second)}
 	n.accept(c)
 	j := s.ended(id, entropy.Succeeded)
 	if string(j.Result) != `{"n":144}` || !reflect.DeepEqual(j.LastAttempt().Usage, c.Usage) {
@@ -257,19 +259,19 @@ func testCancelRunning(s *suite) {
 	id := s.submit(command("sleep", "1000"))
 	w := s.node("w1")
 	a := w.start()
-	before, err := w.Directives(s.ctx, entropy.DirectivesRequest{Incarnation: w.incarnation})
+	before, err := w.Directives(s.ctx, jobs.DirectivesRequest{Incarnation: w.incarnation})
 	s.must(err)
 	j, err := s.Service.Cancel(s.ctx, id, entropy.Operation{ID: "cancel-1"})
 	s.must(err)
 	if j.State != entropy.Running || !j.CancelRequested {
 		s.Fatalf("after the request: %+v", j)
 	}
-	d, err := w.Directives(s.ctx, entropy.DirectivesRequest{Incarnation: w.incarnation, Known: before.Version, Wait: entropy.Duration(waitTimeout)})
+	d, err := w.Directives(s.ctx, jobs.DirectivesRequest{Incarnation: w.incarnation, Known: before.Version, Wait: entropy.Duration(waitTimeout)})
 	s.must(err)
 	if len(d.Stop) != 1 || d.Stop[0].AssignmentID != a.AssignmentID || d.Stop[0].Reason != entropy.ReasonCancel {
 		s.Fatalf("directives: %+v", d)
 	}
-	c := w.completion(a, entropy.OutcomeStopped)
+	c := w.completion(a, jobs.OutcomeStopped)
 	c.Reason, c.Signal = entropy.ReasonCancel, "SIGTERM"
 	w.accept(c)
 	if j := s.ended(id, entropy.Canceled); j.Signal != "SIGTERM" {
@@ -380,7 +382,7 @@ func testHandle(s *suite) {
 	if a.JobID != h.ID() {
 		s.Fatalf("assigned %s, spawned %s", a.JobID, h.ID())
 	}
-	_, err = w.AppendLog(s.ctx, entropy.LogUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, Stream: "stdout"}, []byte("hi\n"))
+	_, err = w.AppendLog(s.ctx, jobs.LogUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, Stream: "stdout"}, []byte("hi\n"))
 	s.must(err)
 	w.accept(w.exit(a, 0))
 	j, err := h.Wait(s.ctx)

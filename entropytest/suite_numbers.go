@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // listed returns the IDs of all jobs that a filter selects, newest first.
@@ -72,11 +73,11 @@ func testJobsByUserAndTime(s *suite) {
 // retry of the array does too.
 func testArrayLimit(s *suite) {
 	n := s.node("w1")
-	spec, err := entropy.ParseArray("3,7,9-10%2")
+	spec, err := jobs.ParseArray("3,7,9-10%2")
 	s.must(err)
 	array := s.all(entropy.Submission{ID: "arr", Spec: once(), Array: spec})[0]
 	for range 2 {
-		running := []entropy.Assignment{n.start(), n.start()}
+		running := []jobs.Assignment{n.start(), n.start()}
 		other := s.submit(once())
 		if got := n.run(0); got != other { // the later job must overtake the members that the limit holds back
 			s.Fatalf("%s started while two members were running", got)
@@ -103,7 +104,7 @@ func testArrayLimit(s *suite) {
 func testNamedWorker(s *suite) {
 	w1, w2 := s.node("w1"), s.node("w2")
 	spec := once()
-	spec.Require = map[string]string{entropy.LabelWorker: "w2"}
+	spec.Require = map[string]string{jobs.LabelWorker: "w2"}
 	pinned, free := s.submit(spec), s.submit(once())
 	if got := w1.run(0); got != free {
 		s.Fatalf("w1 got %s, which must run on w2", got)

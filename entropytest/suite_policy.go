@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // proves J-8, J-10 (settings): the policy is replaced as a whole, and a stale version or invalid policy is rejected
@@ -11,8 +12,8 @@ func testPolicy(s *suite) {
 	before, err := s.Service.Policy(s.ctx)
 	s.must(err)
 	next := before
-	next.Queues = map[string]entropy.QueuePolicy{"gpu": {Paused: true, Reason: "moving house", MaxRunning: 4}}
-	next.Tenants = map[string]entropy.TenantPolicy{"lab": {Weight: 3}}
+	next.Queues = map[string]service.QueuePolicy{"gpu": {Paused: true, Reason: "moving house", MaxRunning: 4}}
+	next.Tenants = map[string]service.TenantPolicy{"lab": {Weight: 3}}
 	after, err := s.Service.SetPolicy(s.ctx, next, entropy.Operation{Reason: "test"})
 	s.must(err)
 	got, err := s.Service.Policy(s.ctx)
@@ -22,7 +23,7 @@ func testPolicy(s *suite) {
 	}
 	_, err = s.Service.SetPolicy(s.ctx, before, entropy.Operation{})
 	s.wantCode(err, entropy.CodeConflict)
-	got.Gates = []entropy.Gate{{Slots: -1}}
+	got.Gates = []service.Gate{{Slots: -1}}
 	_, err = s.Service.SetPolicy(s.ctx, got, entropy.Operation{})
 	s.wantCode(err, entropy.CodeInvalid)
 }

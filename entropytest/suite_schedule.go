@@ -5,11 +5,12 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/schedules"
 )
 
 func yearly(name string) entropy.ScheduleSpec {
-	return entropy.ScheduleSpec{Name: name, Cron: "0 3 1 1 *", Zone: "Europe/Berlin", CatchUp: entropy.CatchUpAll, CatchUpMax: 3,
-		Overlap: entropy.OverlapSkip, Job: command("true")}
+	return entropy.ScheduleSpec{Name: name, Cron: "0 3 1 1 *", Zone: "Europe/Berlin", CatchUp: schedules.CatchUpAll, CatchUpMax: 3,
+		Overlap: schedules.OverlapSkip, Job: command("true")}
 }
 
 // proves J-10, J-5: creating a schedule is idempotent, and the schedule is listed with its next firing times
@@ -19,7 +20,7 @@ func testSchedules(s *suite) {
 	spec.Job.Labels, spec.Hold = map[string]string{"team": "x"}, true
 	made, err := s.Service.CreateSchedule(s.ctx, spec, entropy.Operation{})
 	s.must(err)
-	if made.Name != "nightly" || made.Zone != "Europe/Berlin" || made.CatchUpMax != 3 || made.Overlap != entropy.OverlapSkip || made.Job.Labels["team"] != "x" ||
+	if made.Name != "nightly" || made.Zone != "Europe/Berlin" || made.CatchUpMax != 3 || made.Overlap != schedules.OverlapSkip || made.Job.Labels["team"] != "x" ||
 		made.Version != 1 || made.Mark.Before(began.Add(-time.Minute)) || len(made.Next) != 1 || !made.Hold {
 		s.Fatalf("created %+v", made)
 	}
@@ -46,7 +47,7 @@ func testSchedules(s *suite) {
 	}
 	_, err = s.Service.Schedule(s.ctx, "nobody", 1)
 	s.wantCode(err, entropy.CodeNotFound)
-	_, err = s.Service.Schedule(s.ctx, "nightly", entropy.MaxUpcoming+1)
+	_, err = s.Service.Schedule(s.ctx, "nightly", schedules.MaxUpcoming+1)
 	s.wantCode(err, entropy.CodeInvalid)
 }
 
@@ -55,20 +56,20 @@ func testScheduleModes(s *suite) {
 	_, err := s.Service.CreateSchedule(s.ctx, yearly("s"), entropy.Operation{})
 	s.must(err)
 	for range 2 { // repeating the call is harmless
-		info, err := s.Service.SetSchedule(s.ctx, "s", entropy.SchedulePause, entropy.Operation{Reason: "moving house"})
+		info, err := s.Service.SetSchedule(s.ctx, "s", schedules.SchedulePause, entropy.Operation{Reason: "moving house"})
 		s.must(err)
 		if !info.Paused || info.Reason != "moving house" || len(info.Next) != 0 {
 			s.Fatalf("paused %+v", info)
 		}
 	}
-	info, err := s.Service.SetSchedule(s.ctx, "s", entropy.ScheduleResume, entropy.Operation{})
+	info, err := s.Service.SetSchedule(s.ctx, "s", schedules.ScheduleResume, entropy.Operation{})
 	s.must(err)
 	if info.Paused || info.Reason != "" || len(info.Next) != 1 {
 		s.Fatalf("resumed %+v", info)
 	}
-	_, err = s.Service.SetSchedule(s.ctx, "s", entropy.ScheduleDelete, entropy.Operation{})
+	_, err = s.Service.SetSchedule(s.ctx, "s", schedules.ScheduleDelete, entropy.Operation{})
 	s.must(err)
-	for _, mode := range []entropy.ScheduleMode{entropy.SchedulePause, entropy.ScheduleDelete} {
+	for _, mode := range []entropy.ScheduleMode{schedules.SchedulePause, schedules.ScheduleDelete} {
 		_, err = s.Service.SetSchedule(s.ctx, "s", mode, entropy.Operation{})
 		s.wantCode(err, entropy.CodeNotFound)
 	}
@@ -106,7 +107,7 @@ func testScheduleFire(s *suite) {
 		s.Fatalf("%+v, then %+v", first, again)
 	}
 	j := s.job(first.ID)
-	if j.Spec.Labels[entropy.LabelSchedule] != "s" || j.Spec.Env[entropy.EnvSchedule] != "s" || j.Spec.Env["A"] != "b" {
+	if j.Spec.Labels[schedules.LabelSchedule] != "s" || j.Spec.Env[schedules.EnvSchedule] != "s" || j.Spec.Env["A"] != "b" {
 		s.Fatalf("its job is %+v", j.Spec)
 	}
 	info, err := s.Service.Schedule(s.ctx, "s", 0)
@@ -114,7 +115,7 @@ func testScheduleFire(s *suite) {
 	if info.Fired != 1 || info.LastJob != first.ID || info.LastFired != nil || len(info.Next) != 0 {
 		s.Fatalf("%+v", info)
 	}
-	page, err := s.Service.Jobs(s.ctx, entropy.JobFilter{Labels: map[string]string{entropy.LabelSchedule: "s"}})
+	page, err := s.Service.Jobs(s.ctx, entropy.JobFilter{Labels: map[string]string{schedules.LabelSchedule: "s"}})
 	s.must(err)
 	if len(page.Jobs) != 1 {
 		s.Fatalf("%d jobs carry its name", len(page.Jobs))

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func newReader(b []byte) io.Reader { return bytes.NewReader(b) }
@@ -19,9 +20,9 @@ func testClaimWaits(s *suite) {
 		s.Fatalf("nothing was submitted, but %+v assigned", got)
 	}
 	w.seq++
-	got := make(chan entropy.ClaimReply, 1)
+	got := make(chan jobs.ClaimReply, 1)
 	go func() {
-		reply, err := w.Claim(s.ctx, entropy.ClaimRequest{Incarnation: w.incarnation, ClaimSeq: w.seq, Want: 5, Wait: entropy.Duration(waitTimeout)})
+		reply, err := w.Claim(s.ctx, jobs.ClaimRequest{Incarnation: w.incarnation, ClaimSeq: w.seq, Want: 5, Wait: entropy.Duration(waitTimeout)})
 		if err != nil {
 			s.Errorf("claim: %v", err)
 		}
@@ -45,14 +46,14 @@ func testClaimRepeat(s *suite) {
 	id := s.submit(command("true"))
 	a := w.claimOne()
 	s.submit(command("true"))
-	again, err := w.Claim(s.ctx, entropy.ClaimRequest{Incarnation: w.incarnation, ClaimSeq: w.seq, Want: 10})
+	again, err := w.Claim(s.ctx, jobs.ClaimRequest{Incarnation: w.incarnation, ClaimSeq: w.seq, Want: 10})
 	s.must(err)
 	if len(again.Assignments) != 1 || again.Assignments[0].AssignmentID != a.AssignmentID || again.Assignments[0].JobID != id || again.Assignments[0].Revoked {
 		s.Fatalf("repeat: %+v, first %+v", again, a)
 	}
 	_, err = s.Service.Cancel(s.ctx, id, entropy.Operation{ID: "op"})
 	s.must(err)
-	again, err = w.Claim(s.ctx, entropy.ClaimRequest{Incarnation: w.incarnation, ClaimSeq: w.seq, Want: 10})
+	again, err = w.Claim(s.ctx, jobs.ClaimRequest{Incarnation: w.incarnation, ClaimSeq: w.seq, Want: 10})
 	s.must(err)
 	if len(again.Assignments) != 1 || !again.Assignments[0].Revoked {
 		s.Fatalf("repeat after the cancel: %+v, want it revoked", again)
@@ -77,9 +78,9 @@ func testAck(s *suite) {
 	id := s.submit(command("true"))
 	w, other := s.node("w1"), s.node("w2")
 	a := w.claimOne()
-	ack := func(n *node, h entropy.Held) entropy.ItemResult {
+	ack := func(n *node, h entropy.Held) jobs.ItemResult {
 		s.Helper()
-		res, err := n.Ack(s.ctx, entropy.AckRequest{Incarnation: n.incarnation, Items: []entropy.Held{h}})
+		res, err := n.Ack(s.ctx, jobs.AckRequest{Incarnation: n.incarnation, Items: []entropy.Held{h}})
 		s.must(err)
 		if len(res) != 1 || res[0].AssignmentID != h.AssignmentID {
 			s.Fatalf("ack: %+v", res)
@@ -108,10 +109,10 @@ func testAck(s *suite) {
 func testRefuse(s *suite) {
 	id := s.submit(command("true"))
 	w1, w2 := s.node("w1"), s.node("w2")
-	refuse := func(n *node, a entropy.Assignment, transient bool) {
+	refuse := func(n *node, a jobs.Assignment, transient bool) {
 		s.Helper()
-		req := entropy.RefuseRequest{Incarnation: n.incarnation,
-			Items: []entropy.Refusal{{JobID: a.JobID, AssignmentID: a.AssignmentID, Message: "not here", Transient: transient}}}
+		req := jobs.RefuseRequest{Incarnation: n.incarnation,
+			Items: []jobs.Refusal{{JobID: a.JobID, AssignmentID: a.AssignmentID, Message: "not here", Transient: transient}}}
 		for range 2 { // repeating it is harmless
 			res, err := n.Refuse(s.ctx, req)
 			s.must(err)
@@ -139,8 +140,8 @@ func testRefusedByAll(s *suite) {
 	id := s.submit(command("/not/allowed"))
 	for _, w := range []*node{s.node("w1"), s.node("w2")} {
 		a := w.claimOne()
-		_, err := w.Refuse(s.ctx, entropy.RefuseRequest{Incarnation: w.incarnation,
-			Items: []entropy.Refusal{{JobID: id, AssignmentID: a.AssignmentID, Message: "not allowed"}}})
+		_, err := w.Refuse(s.ctx, jobs.RefuseRequest{Incarnation: w.incarnation,
+			Items: []jobs.Refusal{{JobID: id, AssignmentID: a.AssignmentID, Message: "not allowed"}}})
 		s.must(err)
 	}
 	if j := s.ended(id, entropy.Failed); j.Reason != entropy.ReasonPolicy || !strings.Contains(j.Message, "not allowed") {
@@ -154,13 +155,13 @@ func testCompleteRepeat(s *suite) {
 	w := s.node("w1")
 	a := w.start()
 	c := w.exit(a, 0)
-	if r := w.complete(c); r.Verdict != entropy.VerdictAccepted || r.Repeat {
+	if r := w.complete(c); r.Verdict != jobs.VerdictAccepted || r.Repeat {
 		s.Fatalf("first: %+v", r)
 	}
-	if r := w.complete(c); r.Verdict != entropy.VerdictAccepted || !r.Repeat {
+	if r := w.complete(c); r.Verdict != jobs.VerdictAccepted || !r.Repeat {
 		s.Fatalf("repeat: %+v", r)
 	}
-	if r := w.complete(w.exit(a, 1)); r.Verdict != entropy.VerdictAccepted || !r.Repeat {
+	if r := w.complete(w.exit(a, 1)); r.Verdict != jobs.VerdictAccepted || !r.Repeat {
 		s.Fatalf("contradicting repeat: %+v", r)
 	}
 	if j := s.wantState(id, entropy.Succeeded); j.Version != 4 {
@@ -173,17 +174,17 @@ func testCompleteUnknown(s *suite) {
 	id := s.submit(command("true"))
 	w := s.node("w1")
 	a := w.start()
-	replies, err := w.Complete(s.ctx, entropy.CompleteRequest{Incarnation: w.incarnation, Items: []entropy.Completion{
-		w.exit(entropy.Assignment{JobID: "none", AssignmentID: "x"}, 0),
-		w.exit(entropy.Assignment{JobID: id, AssignmentID: "y"}, 0),
+	replies, err := w.Complete(s.ctx, jobs.CompleteRequest{Incarnation: w.incarnation, Items: []jobs.Completion{
+		w.exit(jobs.Assignment{JobID: "none", AssignmentID: "x"}, 0),
+		w.exit(jobs.Assignment{JobID: id, AssignmentID: "y"}, 0),
 		w.exit(a, 0),
 	}})
 	s.must(err)
-	var got []entropy.Verdict
+	var got []jobs.Verdict
 	for _, r := range replies {
 		got = append(got, r.Verdict)
 	}
-	if want := []entropy.Verdict{entropy.VerdictNotFound, entropy.VerdictNotFound, entropy.VerdictAccepted}; !slices.Equal(got, want) {
+	if want := []jobs.Verdict{jobs.VerdictNotFound, jobs.VerdictNotFound, jobs.VerdictAccepted}; !slices.Equal(got, want) {
 		s.Fatalf("verdicts %v, want %v", got, want)
 	}
 	s.wantState(id, entropy.Succeeded)
@@ -194,12 +195,12 @@ func testCompleteForeign(s *suite) {
 	id := s.submit(command("true"))
 	w1, w2 := s.node("w1"), s.node("w2")
 	a := w1.start()
-	replies, err := w2.Complete(s.ctx, entropy.CompleteRequest{Incarnation: w2.incarnation, Items: []entropy.Completion{w2.exit(a, 0)}})
-	if err == nil && (len(replies) != 1 || replies[0].Verdict == entropy.VerdictAccepted) {
+	replies, err := w2.Complete(s.ctx, jobs.CompleteRequest{Incarnation: w2.incarnation, Items: []jobs.Completion{w2.exit(a, 0)}})
+	if err == nil && (len(replies) != 1 || replies[0].Verdict == jobs.VerdictAccepted) {
 		s.Fatalf("a foreign completion: %+v", replies)
 	}
 	s.wantState(id, entropy.Running)
-	_, err = w2.AppendLog(s.ctx, entropy.LogUpload{JobID: id, AssignmentID: a.AssignmentID, Stream: "stdout"}, []byte("forged"))
+	_, err = w2.AppendLog(s.ctx, jobs.LogUpload{JobID: id, AssignmentID: a.AssignmentID, Stream: "stdout"}, []byte("forged"))
 	s.wantCode(err, entropy.CodeForbidden, entropy.CodeSuperseded, entropy.CodeNotFound)
 	w1.accept(w1.exit(a, 0))
 }
@@ -255,7 +256,7 @@ func testRegister(s *suite) {
 	}
 	infos, err := s.Service.Workers(s.ctx)
 	s.must(err)
-	if len(infos) != 1 || infos[0].ID != "w1" || infos[0].State != entropy.WorkerAlive || infos[0].Slots != 64 || infos[0].Resources["cpu"] != 8*entropy.Unit ||
+	if len(infos) != 1 || infos[0].ID != "w1" || infos[0].State != jobs.WorkerAlive || infos[0].Slots != 64 || infos[0].Resources["cpu"] != 8*entropy.Unit ||
 		infos[0].Labels["zone"] != "w1" || infos[0].Hostname != "host-w1" || infos[0].Incarnation != first.Incarnation {
 		s.Fatalf("workers: %+v", infos)
 	}
@@ -265,9 +266,9 @@ func testRegister(s *suite) {
 	if newer.Incarnation <= first.Incarnation {
 		s.Fatalf("incarnation %d after %d", newer.Incarnation, first.Incarnation)
 	}
-	_, err = w.Claim(s.ctx, entropy.ClaimRequest{Incarnation: first.Incarnation, ClaimSeq: 1, Want: 1})
+	_, err = w.Claim(s.ctx, jobs.ClaimRequest{Incarnation: first.Incarnation, ClaimSeq: 1, Want: 1})
 	s.wantCode(err, entropy.CodeStale)
-	_, err = w.Heartbeat(s.ctx, entropy.Heartbeat{Incarnation: first.Incarnation, Seq: 1})
+	_, err = w.Heartbeat(s.ctx, jobs.Heartbeat{Incarnation: first.Incarnation, Seq: 1})
 	s.wantCode(err, entropy.CodeStale)
 	bad := s.registration("w1")
 	bad.Slots = 0
@@ -285,14 +286,14 @@ func testInventory(s *suite) {
 	reg, err := w.Register(s.ctx, r)
 	s.must(err)
 	w.incarnation = reg.Incarnation
-	got := map[entropy.AssignmentID]entropy.Verdict{}
+	got := map[entropy.AssignmentID]jobs.Verdict{}
 	for _, h := range reg.Held {
 		got[h.AssignmentID] = h.Verdict
 	}
-	if v := got[a.AssignmentID]; v != entropy.VerdictKeep && v != entropy.VerdictReattached {
+	if v := got[a.AssignmentID]; v != jobs.VerdictKeep && v != jobs.VerdictReattached {
 		s.Fatalf("verdict %q on a running assignment: %+v", v, reg)
 	}
-	if got["none"] != entropy.VerdictStop {
+	if got["none"] != jobs.VerdictStop {
 		s.Fatalf("verdict %q on an unknown assignment", got["none"])
 	}
 	s.wantState(a.JobID, entropy.Running)
@@ -302,13 +303,13 @@ func testInventory(s *suite) {
 // proves W-8
 func testDrain(s *suite) {
 	w := s.node("w1")
-	for _, mode := range []entropy.WorkerMode{entropy.WorkerDrain, entropy.WorkerQuarantine} {
+	for _, mode := range []entropy.WorkerMode{jobs.WorkerDrain, jobs.WorkerQuarantine} {
 		info, err := s.Service.SetWorker(s.ctx, "w1", mode, entropy.Operation{ID: "op-" + string(mode), Reason: "maintenance"})
 		s.must(err)
 		if info.Schedulable() || info.Reason != "maintenance" {
 			s.Fatalf("%s: %+v", mode, info)
 		}
-		d, err := w.Directives(s.ctx, entropy.DirectivesRequest{Incarnation: w.incarnation})
+		d, err := w.Directives(s.ctx, jobs.DirectivesRequest{Incarnation: w.incarnation})
 		s.must(err)
 		if !d.Drain {
 			s.Fatalf("%s: directives %+v", mode, d)
@@ -317,7 +318,7 @@ func testDrain(s *suite) {
 		if got := w.claim(1, 0); len(got) != 0 {
 			s.Fatalf("%s: still given %+v", mode, got)
 		}
-		info, err = s.Service.SetWorker(s.ctx, "w1", entropy.WorkerResume, entropy.Operation{ID: "resume-" + string(mode)})
+		info, err = s.Service.SetWorker(s.ctx, "w1", jobs.WorkerResume, entropy.Operation{ID: "resume-" + string(mode)})
 		s.must(err)
 		if !info.Schedulable() {
 			s.Fatalf("resume: %+v", info)
@@ -338,7 +339,7 @@ func testHeartbeat(s *suite) {
 	a := w.start()
 	held := []entropy.Held{{JobID: a.JobID, AssignmentID: a.AssignmentID}}
 	for _, seq := range []uint64{1, 2, 2, 1} {
-		reply, err := w.Heartbeat(s.ctx, entropy.Heartbeat{Incarnation: w.incarnation, Seq: seq, Held: held, SlotsFree: 63})
+		reply, err := w.Heartbeat(s.ctx, jobs.Heartbeat{Incarnation: w.incarnation, Seq: seq, Held: held, SlotsFree: 63})
 		s.must(err)
 		if reply.Epoch == 0 {
 			s.Fatalf("heartbeat: %+v", reply)
@@ -352,8 +353,8 @@ func testHeartbeat(s *suite) {
 	s.wantState(a.JobID, entropy.Running)
 
 	// A job's progress is visible from the next heartbeat until the job ends.
-	held[0].Progress = &entropy.Progress{Done: 3, Total: 4, Note: "nearly"}
-	_, err = w.Heartbeat(s.ctx, entropy.Heartbeat{Incarnation: w.incarnation, Seq: 3, Held: held, SlotsFree: 63})
+	held[0].Progress = &jobs.Progress{Done: 3, Total: 4, Note: "nearly"}
+	_, err = w.Heartbeat(s.ctx, jobs.Heartbeat{Incarnation: w.incarnation, Seq: 3, Held: held, SlotsFree: 63})
 	s.must(err)
 	j, err := s.Service.Job(s.ctx, a.JobID)
 	s.must(err)
@@ -372,10 +373,10 @@ func testHeartbeat(s *suite) {
 
 func testLeave(s *suite) {
 	w := s.node("w1")
-	s.must(w.Leave(s.ctx, entropy.LeaveRequest{Incarnation: w.incarnation, Final: true}))
+	s.must(w.Leave(s.ctx, jobs.LeaveRequest{Incarnation: w.incarnation, Final: true}))
 	infos, err := s.Service.Workers(s.ctx)
 	s.must(err)
-	if len(infos) != 1 || infos[0].State != entropy.WorkerLeft {
+	if len(infos) != 1 || infos[0].State != jobs.WorkerLeft {
 		s.Fatalf("workers: %+v", infos)
 	}
 	s.submit(command("true"))
@@ -392,7 +393,7 @@ func testStatus(s *suite) {
 	w.accept(w.exit(w.start(), 0))
 	st, err := s.Service.Status(s.ctx)
 	s.must(err)
-	if st.Jobs[entropy.Pending] != 2 || st.Jobs[entropy.Succeeded] != 1 || st.Workers[string(entropy.WorkerAlive)] != 1 || st.Epoch == 0 ||
+	if st.Jobs[entropy.Pending] != 2 || st.Jobs[entropy.Succeeded] != 1 || st.Workers[string(jobs.WorkerAlive)] != 1 || st.Epoch == 0 ||
 		st.Seq == 0 || st.ClusterID == "" || st.StartedAt.IsZero() || st.StartedAt.After(time.Now().Add(time.Minute)) || st.ReadOnly {
 		s.Fatalf("status: %+v", st)
 	}

@@ -17,6 +17,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -102,7 +105,7 @@ func (p *plain) next() (subject, body, refused string) {
 	}
 }
 
-func token(t *testing.T, c *fabric.Control, spec entropy.TokenSpec) entropy.CreatedToken {
+func token(t *testing.T, c *fabric.Control, spec auth.TokenSpec) auth.CreatedToken {
 	t.Helper()
 	client, err := entropy.NewClient(entropy.ClientConfig{Server: c.URL(), Token: secret(t, c, fabric.AdminTokenFile)})
 	if err != nil {
@@ -138,7 +141,7 @@ func TestMissionEnvelope(t *testing.T) {
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
 	runWorker(t, c)
-	ctx := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
+	ctx := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "test"})
 	if r, err := c.Service().Submit(ctx, []entropy.Submission{{ID: "abc123", Spec: entropy.JobSpec{Command: []string{"sleep", "600"}}}}); err != nil || r[0].Error != nil {
 		t.Fatal(err, r)
 	}
@@ -147,8 +150,8 @@ func TestMissionEnvelope(t *testing.T) {
 		return err == nil && j.State == entropy.Running
 	}, func() string { return "the job does not run" })
 
-	producer := token(t, c, entropy.TokenSpec{Role: entropy.RoleProducer, Name: "karma", Commands: []string{"restart_job"}})
-	viewer := token(t, c, entropy.TokenSpec{Role: entropy.RoleViewer, Name: "screen"})
+	producer := token(t, c, auth.TokenSpec{Role: core.RoleProducer, Name: "karma", Commands: []string{"restart_job"}})
+	viewer := token(t, c, auth.TokenSpec{Role: core.RoleViewer, Name: "screen"})
 	screen := dialPlain(t, c, "screen", viewer.Token)
 	screen.subscribe("actions.progress")
 	screen.subscribe("actions.result")
@@ -250,10 +253,10 @@ func runWorkerWith(t *testing.T, cfg fabric.WorkerConfig) {
 func TestUsersOfTheBus(t *testing.T) {
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
-	mailer := token(t, c, entropy.TokenSpec{Role: entropy.RoleExecutor, Name: "mailer", Commands: []string{"notify"}})
-	token(t, c, entropy.TokenSpec{Role: entropy.RoleExecutor, Name: "other", Commands: []string{"run"}})
-	karma := token(t, c, entropy.TokenSpec{Role: entropy.RoleProducer, Name: "karma"})
-	plc := token(t, c, entropy.TokenSpec{Role: entropy.RoleSource, Name: "plc"})
+	mailer := token(t, c, auth.TokenSpec{Role: core.RoleExecutor, Name: "mailer", Commands: []string{"notify"}})
+	token(t, c, auth.TokenSpec{Role: core.RoleExecutor, Name: "other", Commands: []string{"run"}})
+	karma := token(t, c, auth.TokenSpec{Role: core.RoleProducer, Name: "karma"})
+	plc := token(t, c, auth.TokenSpec{Role: core.RoleSource, Name: "plc"})
 	for name, try := range map[string]struct{ user, password, subject string }{
 		"a result of another":      {"mailer", mailer.Token, "actions.result.other"},
 		"a fact":                   {"mailer", mailer.Token, "actions.result"},
@@ -282,7 +285,7 @@ func TestUsersOfTheBus(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.CloseIdle()
-	if _, err := client.CreateToken(t.Context(), entropy.TokenSpec{Role: entropy.RoleExecutor, Name: "mailer", Commands: []string{"x"}}); entropy.ErrorCode(err) != entropy.CodeConflict {
+	if _, err := client.CreateToken(t.Context(), auth.TokenSpec{Role: core.RoleExecutor, Name: "mailer", Commands: []string{"x"}}); entropy.ErrorCode(err) != entropy.CodeConflict {
 		t.Errorf("a second mailer: %v", err)
 	}
 	who, err := client.Executors(t.Context())
@@ -314,7 +317,7 @@ func TestUsersOfTheBus(t *testing.T) {
 func TestEventsFromTheBus(t *testing.T) {
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
-	plc := token(t, c, entropy.TokenSpec{Role: entropy.RoleSource, Name: "plc"})
+	plc := token(t, c, auth.TokenSpec{Role: core.RoleSource, Name: "plc"})
 	p := dialPlain(t, c, "plc", plc.Token)
 	p.publish("events.normalized", `{"id":"good","ts":"2026-01-31T16:42:00Z","event_type":"a","entity_id":"k:1"}`)
 	p.publish("events.normalized", `{"id":"ours","ts":"2026-01-31T16:42:00Z","event_type":"a","entity_id":"k:1","source":{"system":"entropy"}}`)
@@ -336,7 +339,7 @@ func TestWipedBusLosesNoAction(t *testing.T) {
 	dir, address := t.TempDir(), testenv.FreeAddress(t)
 	cfg := fabric.ControlConfig{DataDir: dir, Bus: fabric.BusConfig{Listen: address}}
 	c, stop := runBusControl(t, cfg)
-	made := token(t, c, entropy.TokenSpec{Role: entropy.RoleExecutor, Name: "worker-1", Commands: []string{"work"}})
+	made := token(t, c, auth.TokenSpec{Role: core.RoleExecutor, Name: "worker-1", Commands: []string{"work"}})
 
 	x := executor.New(executor.Config{Name: "worker-1", URL: "nats://" + address, User: "worker-1", Password: made.Token, Spool: t.TempDir(),
 		Slots: 8, Resend: 200 * time.Millisecond, Logger: testLogger()})
@@ -361,7 +364,7 @@ func TestWipedBusLosesNoAction(t *testing.T) {
 		}
 	}()
 
-	admin := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
+	admin := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "test"})
 	for i := range n {
 		envelope := fmt.Appendf(nil, `{"id":"a%d","ts":"2026-01-31T16:42:00Z","event_type":"action.requested","entity_id":"thing:%d","attrs":{"command":"work","ttl_sec":600}}`, i, i)
 		if _, err := c.Service().RequestAction(admin, entropy.ActionRequest{Envelope: envelope}); err != nil {
@@ -369,7 +372,7 @@ func TestWipedBusLosesNoAction(t *testing.T) {
 		}
 	}
 	succeeded := func(c *fabric.Control) int {
-		page, err := c.Service().Actions(admin, entropy.ActionFilter{States: []entropy.ActionState{entropy.ActionSucceeded}, Limit: n})
+		page, err := c.Service().Actions(admin, entropy.ActionFilter{States: []actions.ActionState{entropy.ActionSucceeded}, Limit: n})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -126,15 +127,15 @@ func TestPruneNamedActor(t *testing.T) {
 	l.ok(l.client.Cancel(l.ctx, l.until(<-children, func(*entropy.Job) bool { return true }).ID, entropy.Operation{}))
 	l.until(j.ID, func(j *entropy.Job) bool { return j.Mail().Last == 304 })
 
-	if gone, left := l.pruneAfter(9, j.ID); gone != 0 || left[entropy.JobMessageReceived] != 304 {
+	if gone, left := l.pruneAfter(9, j.ID); gone != 0 || left[jobs.JobMessageReceived] != 304 {
 		t.Errorf("before anything expired, %d jobs were pruned, and these events are left: %v", gone, left)
 	}
-	l.changeRetention(func(r *entropy.Retention) { r.Pinned = []entropy.JobID{j.ID} })
-	if gone, left := l.pruneAfter(11, j.ID); gone != 1 || left[entropy.JobMessageReceived] != 304 {
+	l.changeRetention(func(r *service.Retention) { r.Pinned = []entropy.JobID{j.ID} })
+	if gone, left := l.pruneAfter(11, j.ID); gone != 1 || left[jobs.JobMessageReceived] != 304 {
 		t.Errorf("want only the pinned actor's consumed child pruned: %d jobs, and these events are left: %v", gone, left)
 	}
-	l.changeRetention(func(r *entropy.Retention) { r.Pinned = nil })
-	if gone, left := l.pruneAfter(11, j.ID); gone != 0 || left[entropy.JobMessageReceived] != 1 || left[jobs.JobTurnsCommitted] != 2 {
+	l.changeRetention(func(r *service.Retention) { r.Pinned = nil })
+	if gone, left := l.pruneAfter(11, j.ID); gone != 0 || left[jobs.JobMessageReceived] != 1 || left[jobs.JobTurnsCommitted] != 2 {
 		t.Errorf("want the state, the timer and the waiting message left: %d jobs were pruned, and these events are left: %v", gone, left)
 	}
 	l.reopen()
@@ -189,7 +190,7 @@ func TestPruneMailboxActor(t *testing.T) {
 	l.must(actor.Send(l.ctx, "timer", job.Delay(time.Millisecond)))
 	l.until("a", func(j *entropy.Job) bool { return j.Mail().Last == 43 })
 
-	if gone, left := l.pruneAfter(11, "a"); gone != 1 || left[entropy.JobStateSaved] != 1 || left[entropy.JobSlept] != 0 {
+	if gone, left := l.pruneAfter(11, "a"); gone != 1 || left[jobs.JobStateSaved] != 1 || left[jobs.JobSlept] != 0 {
 		t.Errorf("want the consumed child and the old wakes pruned: %d jobs, and these events are left: %v", gone, left)
 	}
 	l.reopen()
@@ -212,7 +213,7 @@ func TestPruneKeepsKeyedChildren(t *testing.T) {
 	l.ok(l.client.Cancel(l.ctx, children.Jobs[0].ID, entropy.Operation{}))
 	l.until("a", func(j *entropy.Job) bool { return j.Sleeping() && j.Actor.Ends > 0 })
 	for range 2 { // the second prune sees the shortened history
-		if gone, left := l.pruneAfter(11, "a"); gone != 0 || left[entropy.JobStateSaved] != 1 {
+		if gone, left := l.pruneAfter(11, "a"); gone != 0 || left[jobs.JobStateSaved] != 1 {
 			t.Errorf("%d jobs were pruned, and these events are left: %v", gone, left)
 		}
 	}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/connect"
 )
 
@@ -50,7 +52,7 @@ func (c *actorClients) wrap() map[string]worker.Handler {
 				return handle(ctx, run)
 			}
 			keys := filepath.Join(c.conf.DataDir, actorKeys, string(run.AssignmentID))
-			conf := entropy.ClientConfig{Server: run.Env[entropy.EnvServer], Token: run.Env[entropy.EnvToken], RootCAs: c.conf.RootCAs, Proxy: c.conf.Proxy}
+			conf := entropy.ClientConfig{Server: run.Env[jobs.EnvServer], Token: run.Env[jobs.EnvToken], RootCAs: c.conf.RootCAs, Proxy: c.conf.Proxy}
 			conf.Standbys = func() []string { return strings.Split(c.servers(), ",") }
 			link, err := c.take(connect.CertifiedIn(keys, conf))
 			if err != nil {
@@ -69,7 +71,7 @@ func (c *actorClients) wrap() map[string]worker.Handler {
 
 // take returns an idle link to the servers in conf, or a new one.
 func (c *actorClients) take(conf entropy.ClientConfig) (_ *actorLink, err error) {
-	ticket, _ := entropy.ParseTicket(conf.Token) // a plain token has no pin
+	ticket, _ := auth.ParseTicket(conf.Token) // a plain token has no pin
 	target := conf.Server + " " + ticket.CAPin
 	c.mu.Lock()
 	defer c.mu.Unlock()

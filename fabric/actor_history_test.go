@@ -6,7 +6,9 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/storagerows"
 	"github.com/entropy-fabric/entropy/job"
 )
@@ -20,7 +22,7 @@ var largeValue = strings.Repeat("é", 30<<10)
 func (l *agingLab) limitDisk() {
 	p, err := l.client.Policy(l.ctx)
 	l.must(err)
-	p.Tenants = map[string]entropy.TenantPolicy{entropy.DefaultTenant: {Weight: 1, MaxDisk: 8 << 20 * entropy.Unit}}
+	p.Tenants = map[string]service.TenantPolicy{jobs.DefaultTenant: {Weight: 1, MaxDisk: 8 << 20 * entropy.Unit}}
 	l.ok(l.client.SetPolicy(l.ctx, p, entropy.Operation{}))
 }
 
@@ -64,8 +66,8 @@ func TestOldStatesAwaitPrune(t *testing.T) {
 	l.wantPruneAdvice(<-results)
 	l.wantPruneAdvice(<-results)
 	l.wantPruneAdvice(actor.Send(l.ctx, ""))
-	plain := entropy.WithPrincipal(l.ctx, entropy.Principal{Role: entropy.RoleJob, Name: "plain"})
-	err := l.control.Service().(entropy.StateService).SaveState(plain, "plain", entropy.ActorState{Value: []byte("1")})
+	plain := core.WithPrincipal(l.ctx, core.Principal{Role: core.RoleJob, Name: "plain"})
+	err := l.control.Service().(jobs.StateService).SaveState(plain, "plain", jobs.ActorState{Value: []byte("1")})
 	if entropy.ErrorCode(err) != entropy.CodeOverloaded {
 		t.Errorf("an actor that is not persistent must be told to wait, got %v", err)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/job"
 )
@@ -69,12 +70,12 @@ func TestActorHistoryIsMeasuredUnlessARuleDecides(t *testing.T) {
 	if n := measure(1); n != 0 {
 		t.Errorf("%d bytes are reported although a rule limits them", n)
 	}
-	l.changeRetention(func(r *entropy.Retention) { r.Rules = nil })
+	l.changeRetention(func(r *service.Retention) { r.Rules = nil })
 	if n := measure(1); n < 10_000 || n > 100_000 || measure(n+1) != 0 {
 		t.Errorf("50 turns have %d bytes, and %d below the threshold", n, measure(n+1))
 	}
-	l.changeRetention(func(r *entropy.Retention) {
-		r.Set(entropy.RetentionRule{Labels: map[string]string{jobs.LabelKind: "counter"}})
+	l.changeRetention(func(r *service.Retention) {
+		r.Set(service.RetentionRule{Labels: map[string]string{jobs.LabelKind: "counter"}})
 	})
 	if n := measure(1); n != 0 {
 		t.Errorf("%d bytes are reported although a rule keeps them for ever", n)

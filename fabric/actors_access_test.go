@@ -7,14 +7,18 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // userOf adds a user to a tenant. It returns the user's token and a client that authenticates with that token.
-func (l *lab) userOf(name, tenant string) (entropy.CreatedToken, *entropy.Client) {
+func (l *lab) userOf(name, tenant string) (auth.CreatedToken, *entropy.Client) {
 	l.t.Helper()
-	made, err := l.client().CreateToken(l.t.Context(), entropy.TokenSpec{Role: entropy.RolePerson, Name: name, Level: entropy.RoleUser, Tenant: tenant})
+	made, err := l.client().CreateToken(l.t.Context(), auth.TokenSpec{Role: core.RolePerson, Name: name, Level: core.RoleUser, Tenant: tenant})
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -62,7 +66,7 @@ func TestJobTokenEndsWithItsOwner(t *testing.T) {
 	child, _, asChild := l.actor(asRoot, "")
 	waiting := make(chan error, 1)
 	go func() {
-		_, err := asRoot.Receive(ctx, entropy.MailQuery{JobID: root, Wait: entropy.MaxWait})
+		_, err := asRoot.Receive(ctx, jobs.MailQuery{JobID: root, Wait: service.MaxWait})
 		waiting <- err
 	}()
 	if _, err := asChild.Job(ctx, child); err != nil {
@@ -86,17 +90,17 @@ func TestMessageSizeIgnoresHTMLEscapes(t *testing.T) {
 	l := newLab(t, time.Minute)
 	l.worker("w1", 1)
 	id, _, asActor := l.actor(l.client(), "")
-	body := `"\\u003c&` + strings.Repeat("<", entropy.MaxMailBody-10) + `"`
-	if _, err := l.client().Send(t.Context(), id, entropy.Outgoing{Body: []byte(body)}); err != nil {
+	body := `"\\u003c&` + strings.Repeat("<", jobs.MaxMailBody-10) + `"`
+	if _, err := l.client().Send(t.Context(), id, jobs.Outgoing{Body: []byte(body)}); err != nil {
 		t.Fatal(err)
 	}
 	l.ctl.Kill()
 	l.startControl()
-	page, err := asActor.Receive(t.Context(), entropy.MailQuery{JobID: id})
+	page, err := asActor.Receive(t.Context(), jobs.MailQuery{JobID: id})
 	if err != nil || len(page.Messages) != 1 {
 		t.Fatalf("%d messages, %v", len(page.Messages), err)
 	}
-	if got, err := entropy.CompactMail(page.Messages[0].Body); err != nil || string(got) != body {
+	if got, err := jobs.CompactMail(page.Messages[0].Body); err != nil || string(got) != body {
 		t.Errorf("received %.40s, %v", got, err)
 	}
 }

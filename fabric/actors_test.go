@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -133,17 +135,17 @@ func TestJobToken(t *testing.T) {
 
 	l.ctl.Kill()
 	l.startControl()
-	if _, err := asChild.Send(ctx, root, entropy.Outgoing{Body: []byte(`"hello"`)}); err != nil {
+	if _, err := asChild.Send(ctx, root, jobs.Outgoing{Body: []byte(`"hello"`)}); err != nil {
 		t.Fatal(err)
 	}
-	if page, err := asRoot.Receive(ctx, entropy.MailQuery{JobID: root}); err != nil || len(page.Messages) != 1 || page.Messages[0].From != child || page.Children != 1 {
+	if page, err := asRoot.Receive(ctx, jobs.MailQuery{JobID: root}); err != nil || len(page.Messages) != 1 || page.Messages[0].From != child || page.Children != 1 {
 		t.Errorf("the parent receives %+v, %v", page, err)
 	}
 	if _, err := asRoot.Cancel(ctx, child, entropy.Operation{}); err != nil {
 		t.Fatal(err)
 	}
 	l.untilState(admin, child, entropy.Canceled)
-	if _, err := asChild.Send(ctx, root, entropy.Outgoing{Body: []byte("1")}); entropy.ErrorCode(err) != entropy.CodeSuperseded {
+	if _, err := asChild.Send(ctx, root, jobs.Outgoing{Body: []byte("1")}); entropy.ErrorCode(err) != entropy.CodeSuperseded {
 		t.Errorf("the token of an ended attempt sends: %v", err)
 	}
 	l.wantNowhere(token, rootToken)
@@ -178,7 +180,7 @@ func TestRetentionKeepsTrees(t *testing.T) {
 	l.worker("w1", 2)
 	c, quick := l.client(), entropy.JobSpec{Command: []string{"true"}}
 	root, _, asRoot := l.actor(c, "")
-	if _, err := c.Send(t.Context(), root, entropy.Outgoing{Body: []byte(`"<kept>"`)}); err != nil {
+	if _, err := c.Send(t.Context(), root, jobs.Outgoing{Body: []byte(`"<kept>"`)}); err != nil {
 		t.Fatal(err)
 	}
 	child, stranger := l.submit(asRoot, quick), l.submit(c, quick)
@@ -189,7 +191,7 @@ func TestRetentionKeepsTrees(t *testing.T) {
 	}
 	policy, err := c.Policy(t.Context())
 	if err == nil {
-		policy.Retention.Set(entropy.RetentionRule{Jobs: entropy.Duration(30 * 24 * time.Hour)})
+		policy.Retention.Set(service.RetentionRule{Jobs: entropy.Duration(30 * 24 * time.Hour)})
 		_, err = c.SetPolicy(t.Context(), policy, entropy.Operation{})
 	}
 	if err != nil {
@@ -220,7 +222,7 @@ func TestRetentionKeepsTrees(t *testing.T) {
 
 	l.startControl()
 	l.untilState(asRoot, child, entropy.Succeeded)
-	if page, err := asRoot.Receive(t.Context(), entropy.MailQuery{JobID: root}); err != nil || len(page.Messages) != 1 {
+	if page, err := asRoot.Receive(t.Context(), jobs.MailQuery{JobID: root}); err != nil || len(page.Messages) != 1 {
 		t.Errorf("the actor receives %+v, %v", page, err)
 	}
 }

@@ -14,17 +14,21 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // admissionRoles lists the callers under test. Each one tries to create a job in the tenant of the user "owner".
-var admissionRoles = []entropy.TokenSpec{
-	{Name: "owner", Level: entropy.RoleUser, Tenant: "blue"}, {Name: "colleague", Level: entropy.RoleUser, Tenant: "blue"},
-	{Name: "stranger", Level: entropy.RoleUser, Tenant: "red"}, {Name: "viewer", Level: entropy.RoleViewer, Tenant: "blue"},
-	{Name: "operator", Level: entropy.RoleOperator}, {Name: "admin", Level: entropy.RoleAdmin},
+var admissionRoles = []auth.TokenSpec{
+	{Name: "owner", Level: core.RoleUser, Tenant: "blue"}, {Name: "colleague", Level: core.RoleUser, Tenant: "blue"},
+	{Name: "stranger", Level: core.RoleUser, Tenant: "red"}, {Name: "viewer", Level: core.RoleViewer, Tenant: "blue"},
+	{Name: "operator", Level: core.RoleOperator}, {Name: "admin", Level: core.RoleAdmin},
 }
 
 // admissionWay is a way to create a job through the API. The clone and sbatch commands need no entry in admissionWays,
@@ -114,11 +118,11 @@ var admissionGuards = []admissionGuard{
 	{name: "named", fields: "Named", spec: entropy.JobSpec{Actor: true, Named: &jobs.ActorName{Kind: "k", Name: "n"}}, newOnly: true, message: "named actor", refuses: everybody},
 	{name: "notification", fields: "Notify", spec: entropy.JobSpec{Notify: "nobody"}, newOnly: true, message: "notif", refuses: everybody},
 	{name: "grace", fields: "Grace Disconnect", newOnly: true, message: "third of the lease", refuses: everybody,
-		spec: entropy.JobSpec{Grace: entropy.Duration(5 * time.Minute), Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}}},
-	{name: "priority", fields: "Priority", spec: entropy.JobSpec{Priority: 5}, arm: limit(entropy.TenantPolicy{MaxPriority: new(1)}), message: "priority", refuses: everybody},
-	{name: "queued", arm: limit(entropy.TenantPolicy{MaxQueued: 1}), message: "queued jobs", refuses: unlessDefined},
+		spec: entropy.JobSpec{Grace: entropy.Duration(5 * time.Minute), Disconnect: entropy.Disconnect{Worker: jobs.DisconnectStop}}},
+	{name: "priority", fields: "Priority", spec: entropy.JobSpec{Priority: 5}, arm: limit(service.TenantPolicy{MaxPriority: new(1)}), message: "priority", refuses: everybody},
+	{name: "queued", arm: limit(service.TenantPolicy{MaxQueued: 1}), message: "queued jobs", refuses: unlessDefined},
 	{name: "disk", fields: "Command Payload", spec: entropy.JobSpec{Command: []string{"echo", strings.Repeat("x", 9000)}},
-		arm: limit(entropy.TenantPolicy{MaxDisk: entropy.Unit}), message: "quota", refuses: unlessDefined},
+		arm: limit(service.TenantPolicy{MaxDisk: entropy.Unit}), message: "quota", refuses: unlessDefined},
 	{name: "replaced owner", spec: entropy.JobSpec{Env: map[string]string{"KEY": "value"}},
 		arm: func(l *admissionLab) {
 			l.ok(l.root().RevokeToken(l.t.Context(), l.tokens["owner"].ID))
@@ -204,7 +208,7 @@ func TestClaimedRetry(t *testing.T) {
 	t.Parallel()
 	l, ctx := newAdmissionLab(t), t.Context()
 	l.add("owner", entropy.Submission{ID: "sweep", Array: &entropy.ArraySpec{}, Spec: entropy.JobSpec{Command: []string{"true"}}})
-	l.add("colleague", entropy.Submission{ID: "claim", Spec: entropy.JobSpec{Command: []string{"env"}, RetryOf: "sweep.0", Labels: map[string]string{entropy.LabelRetryOf: "sweep"}}})
+	l.add("colleague", entropy.Submission{ID: "claim", Spec: entropy.JobSpec{Command: []string{"env"}, RetryOf: "sweep.0", Labels: map[string]string{jobs.LabelRetryOf: "sweep"}}})
 	l.ok(l.root().Bulk(ctx, entropy.BulkRequest{Verb: entropy.VerbCancel, IDs: []entropy.JobID{"sweep", "claim"}}))
 	again, err := l.as["owner"].Retry(ctx, "sweep", entropy.Operation{})
 	l.must(err)
@@ -220,12 +224,12 @@ func TestDryRunsAddUp(t *testing.T) {
 	l, ctx := newAdmissionLab(t), t.Context()
 	l.add("owner", entropy.Submission{ID: "sweep", Array: &entropy.ArraySpec{Last: 2}, Spec: entropy.JobSpec{Command: []string{"true"}}})
 	l.ok(l.root().Cancel(ctx, "sweep.0", entropy.Operation{}))
-	limit(entropy.TenantPolicy{MaxQueued: 2})(l)
+	limit(service.TenantPolicy{MaxQueued: 2})(l)
 	_, refused := byAction("restart_job", false)(&admissionCase{ctx: ctx, client: l.root(), id: "sweep"})
 	if j, err := l.root().Job(ctx, "sweep"); err != nil || refused == nil || j.State.Terminal() {
 		t.Errorf("restart_job: %v, and the array is %+v, %v", refused, j, err)
 	}
-	limit(entropy.TenantPolicy{MaxDisk: 50_000 * entropy.Unit})(l)
+	limit(service.TenantPolicy{MaxDisk: 50_000 * entropy.Unit})(l)
 	large := []entropy.Submission{{Spec: entropy.JobSpec{Command: []string{strings.Repeat("x", 30_000)}}}}
 	l.ok(l.as["owner"].CheckSubmit(ctx, large))
 	if _, err := l.as["owner"].CheckSubmit(ctx, slices.Repeat(large, 3)); err == nil {
@@ -301,11 +305,11 @@ func TestAdmissionIsDecided(t *testing.T) {
 type admissionLab struct {
 	*model
 	as     map[string]*entropy.Client
-	tokens map[string]entropy.CreatedToken
+	tokens map[string]auth.CreatedToken
 }
 
 func openAdmissionLab(t *testing.T, seed uint64, configure func(*fabric.ControlConfig)) *admissionLab {
-	return &admissionLab{newModel(t, seed, t.TempDir(), t.TempDir(), configure), map[string]*entropy.Client{}, map[string]entropy.CreatedToken{}}
+	return &admissionLab{newModel(t, seed, t.TempDir(), t.TempDir(), configure), map[string]*entropy.Client{}, map[string]auth.CreatedToken{}}
 }
 
 func newAdmissionLab(t *testing.T) *admissionLab {
@@ -313,7 +317,7 @@ func newAdmissionLab(t *testing.T) *admissionLab {
 	for _, role := range admissionRoles {
 		l.addUser(role)
 	}
-	l.ok(l.as["owner"].SetSecret(t.Context(), "key", entropy.SecretValue{Value: []byte("value")}))
+	l.ok(l.as["owner"].SetSecret(t.Context(), "key", auth.SecretValue{Value: []byte("value")}))
 	l.add("stranger", entropy.Submission{ID: "reds", Hold: true, Spec: entropy.JobSpec{Command: []string{"true"}}})
 	return l
 }
@@ -335,8 +339,8 @@ func (l *admissionLab) root() *entropy.Client {
 	return l.dial(secret(l.t, l.control, fabric.AdminTokenFile))
 }
 
-func (l *admissionLab) addUser(spec entropy.TokenSpec) {
-	spec.Role = entropy.RolePerson
+func (l *admissionLab) addUser(spec auth.TokenSpec) {
+	spec.Role = core.RolePerson
 	made, err := l.root().CreateToken(l.t.Context(), spec)
 	l.must(err)
 	l.tokens[spec.Name], l.as[spec.Name] = made, l.dial(made.Token)
@@ -354,11 +358,11 @@ func onlyResult(results []entropy.SubmitResult, err error) (entropy.JobID, error
 	return results[0].ID, results[0].Err()
 }
 
-func limit(to entropy.TenantPolicy) func(*admissionLab) {
+func limit(to service.TenantPolicy) func(*admissionLab) {
 	return func(l *admissionLab) {
 		p, err := l.control.Service().Policy(l.t.Context())
 		l.must(err)
-		p.Tenants = map[string]entropy.TenantPolicy{"blue": to}
+		p.Tenants = map[string]service.TenantPolicy{"blue": to}
 		l.ok(l.control.Service().SetPolicy(l.t.Context(), p, entropy.Operation{}))
 	}
 }
@@ -411,14 +415,14 @@ func (l *admissionLab) startJob() entropy.Held {
 	var held entropy.Held
 	await.Until(l.t, "the assignment", func() bool {
 		l.claims++
-		r, err := l.worker.Claim(l.t.Context(), entropy.ClaimRequest{Incarnation: l.incarnation, ClaimSeq: l.claims, Want: 1})
+		r, err := l.worker.Claim(l.t.Context(), jobs.ClaimRequest{Incarnation: l.incarnation, ClaimSeq: l.claims, Want: 1})
 		l.must(err)
 		for _, a := range r.Assignments {
 			held = entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID}
 		}
 		return held.JobID != ""
 	})
-	l.ok(l.worker.Ack(l.t.Context(), entropy.AckRequest{Incarnation: l.incarnation, Items: []entropy.Held{held}}))
+	l.ok(l.worker.Ack(l.t.Context(), jobs.AckRequest{Incarnation: l.incarnation, Items: []entropy.Held{held}}))
 	return held
 }
 
@@ -455,10 +459,10 @@ func byAction(command string, dryRun bool) admissionCall {
 		if command == "submit_job" {
 			args = map[string]any{"spec": c.spec}
 		}
-		envelope, _ := json.Marshal(map[string]any{"id": c.id, "event_type": entropy.ActionRequestedType, "attrs": map[string]any{"command": command, "args": args, "dry_run": dryRun}})
+		envelope, _ := json.Marshal(map[string]any{"id": c.id, "event_type": actions.ActionRequestedType, "attrs": map[string]any{"command": command, "args": args, "dry_run": dryRun}})
 		r, err := c.client.RequestAction(c.ctx, entropy.ActionRequest{Envelope: envelope})
 		for err == nil && !r.Action.State.Terminal() {
-			r.Action, err = c.client.WaitAction(c.ctx, r.Action.ID, entropy.MaxWait)
+			r.Action, err = c.client.WaitAction(c.ctx, r.Action.ID, service.MaxWait)
 		}
 		if err != nil || r.Action.State != entropy.ActionSucceeded {
 			return "", cmp.Or(err, errors.New(r.Action.Message))

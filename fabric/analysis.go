@@ -7,6 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
+	apianalysis "github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/fabric/internal/activity"
 	"github.com/entropy-fabric/entropy/fabric/internal/analysis"
 	"github.com/entropy-fabric/entropy/fabric/internal/notices"
@@ -153,10 +154,10 @@ func (c *Control) connectAnalysis(ctx context.Context) error {
 func (c *Control) Entropy() entropy.EntropyService { return c.analysis.Entropy() }
 
 // Rules returns the rule engine for in-process use, or nil if it is off.
-func (c *Control) Rules() entropy.RuleService { return c.analysis.Rules() }
+func (c *Control) Rules() apianalysis.RuleService { return c.analysis.Rules() }
 
 // Analytics returns the ledger's query service for in-process use.
-func (c *Control) Analytics() entropy.AnalyticsService { return c.analysis }
+func (c *Control) Analytics() apianalysis.AnalyticsService { return c.analysis }
 
 // Ingest returns the service that accepts external events, for in-process use.
 func (c *Control) Ingest() entropy.IngestService { return c.analysis.Intake() }

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/all"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/approval"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
@@ -50,7 +52,7 @@ func TestApprovalByWebhook(t *testing.T) {
 		Notify: &notify.Config{Private: true, Targets: map[string]notify.Target{"pager": {Kind: notify.Webhook, URL: "env:APPROVALS_PAGER"},
 			"down": {Kind: notify.Webhook, URL: "env:APPROVALS_DOWN"}}},
 		Approvals: &approval.Config{Ask: []string{"down", "pager"}, URL: "https://control.example.com"}}})
-	admin := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
+	admin := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "test"})
 	var link string
 	for _, id := range []string{"a0", "a1"} {
 		envelope := `{"id":"` + id + `","event_type":"action.requested","attrs":{"command":"deploy","args":{"n":9007199254740993},"approval":true}}`
@@ -80,7 +82,7 @@ func TestApprovalByWebhook(t *testing.T) {
 	if got := post(at.RequestURI()); got != http.StatusNoContent {
 		t.Errorf("the address that it was told: %d", got)
 	}
-	if a, err := c.Service().Action(admin, "a1"); err != nil || a.Approver != "webhook:pager" || a.State != entropy.ActionRequested {
+	if a, err := c.Service().Action(admin, "a1"); err != nil || a.Approver != "webhook:pager" || a.State != actions.ActionRequested {
 		t.Errorf("%+v, %v", a, err)
 	}
 }
@@ -107,7 +109,7 @@ func TestReorderedApprovalTargets(t *testing.T) {
 			Approvals: &approval.Config{Ask: ask, URL: "https://control.example.com"}}})
 	}
 	c, stop := start("/down", "a", "b")
-	admin := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
+	admin := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "test"})
 	envelope := `{"id":"a1","event_type":"action.requested","attrs":{"command":"deploy","approval":true}}`
 	if _, err := c.Service().RequestAction(admin, entropy.ActionRequest{Envelope: json.RawMessage(envelope)}); err != nil {
 		t.Fatal(err)
@@ -137,7 +139,7 @@ func TestApprovalWithAGreylistedRecipient(t *testing.T) {
 	target := notify.Target{Kind: notify.Email, Server: server.Addr().String(), From: "lab@example.org", To: []string{"bob@example.org", "ann@example.org"}}
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir(), Executors: all.Config{
 		Notify: &notify.Config{Private: true, Targets: map[string]notify.Target{"mail": target}}, Approvals: &approval.Config{Ask: []string{"mail"}}}})
-	admin := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
+	admin := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "test"})
 	for _, id := range []string{"a0", "a1"} {
 		envelope := `{"id":"` + id + `","event_type":"action.requested","attrs":{"command":"deploy","approval":true}}`
 		if _, err := c.Service().RequestAction(admin, entropy.ActionRequest{Envelope: json.RawMessage(envelope)}); err != nil {

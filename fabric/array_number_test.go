@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves O-2: a search by array number selects the same members for exports and bulk changes as for the job list.
@@ -27,7 +28,7 @@ func TestSearchByArrayNumber(t *testing.T) {
 			t.Errorf("%q selects %d jobs, want %d: %v", f.Search, r.Matched, want, err)
 		}
 	}
-	l.submit("ann", "big", "big", entropy.MaxArray+1, false)
+	l.submit("ann", "big", "big", jobs.MaxArray+1, false)
 	big, err := l.Service().Job(t.Context(), "big")
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,9 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -48,9 +51,9 @@ func (p *plain) asks(body string) (a struct {
 func TestAskAndHear(t *testing.T) {
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
-	ops := token(t, c, entropy.TokenSpec{Role: entropy.RoleExecutor, Name: "ops", Commands: []string{"copy"}})
-	ann := token(t, c, entropy.TokenSpec{Role: entropy.RoleProducer, Name: "ann"})
-	bob := token(t, c, entropy.TokenSpec{Role: entropy.RoleProducer, Name: "bob"})
+	ops := token(t, c, auth.TokenSpec{Role: core.RoleExecutor, Name: "ops", Commands: []string{"copy"}})
+	ann := token(t, c, auth.TokenSpec{Role: core.RoleProducer, Name: "ann"})
+	bob := token(t, c, auth.TokenSpec{Role: core.RoleProducer, Name: "bob"})
 	worker := dialPlain(t, c, "ops", ops.Token)
 	var attempt struct {
 		ActionID  string `json:"action_id"`
@@ -89,14 +92,14 @@ func TestAskAndHear(t *testing.T) {
 			t.Errorf("%s is on %s", e.Type, subject)
 		}
 		switch e.Type {
-		case entropy.ActionIssuedType:
+		case actions.ActionIssuedType:
 			if err := json.Unmarshal(e.Attrs, &attempt); err != nil {
 				t.Fatal(err)
 			}
 			report("action.accepted", "")
 			report("action.started", "")
 			report("action.progress", `,"percent":40,"message":"four of ten"`)
-		case entropy.ActionProgressType:
+		case actions.ActionProgressType:
 			if !strings.Contains(string(e.Attrs), `"percent":40,"message":"four of ten"`) {
 				t.Errorf("the progress is %s", e.Attrs)
 			}
@@ -123,7 +126,7 @@ func TestAskBeforeRun(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	first, stop := runBusControl(t, fabric.ControlConfig{DataDir: dir})
-	ann := token(t, first, entropy.TokenSpec{Role: entropy.RoleProducer, Name: "ann"})
+	ann := token(t, first, auth.TokenSpec{Role: core.RoleProducer, Name: "ann"})
 	stop()
 	c, err := fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: dir, Listen: "127.0.0.1:0", NoDiscovery: true, Gossip: fabric.GossipConfig{Off: true}})
 	if err != nil {
@@ -154,7 +157,7 @@ func TestShellAsksAndHears(t *testing.T) {
 	needNATS(t)
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
 	dir := t.TempDir()
-	for _, spec := range []entropy.TokenSpec{{Role: entropy.RoleProducer, Name: "karma", Commands: []string{"restart_job"}}, {Role: entropy.RoleViewer, Name: "screen"}} {
+	for _, spec := range []auth.TokenSpec{{Role: core.RoleProducer, Name: "karma", Commands: []string{"restart_job"}}, {Role: core.RoleViewer, Name: "screen"}} {
 		if err := os.WriteFile(filepath.Join(dir, spec.Name+".token"), []byte(token(t, c, spec).Token), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/all"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/local"
 	"github.com/entropy-fabric/entropy/fabric"
@@ -21,7 +24,7 @@ func TestProducersCommands(t *testing.T) {
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir(),
 		Executors: all.Config{Local: &local.Config{Commands: map[string]local.Command{"rotate": {Argv: []string{"/bin/true"}}}}}})
 	client := func(commands ...string) *entropy.Client {
-		cl, err := entropy.NewClient(entropy.ClientConfig{Server: c.URL(), Token: token(t, c, entropy.TokenSpec{Role: entropy.RoleProducer, Commands: commands}).Token})
+		cl, err := entropy.NewClient(entropy.ClientConfig{Server: c.URL(), Token: token(t, c, auth.TokenSpec{Role: core.RoleProducer, Commands: commands}).Token})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -32,7 +35,7 @@ func TestProducersCommands(t *testing.T) {
 		r, err := cl.RequestAction(t.Context(), entropy.ActionRequest{Envelope: json.RawMessage(`{"id":"` + entropy.NewID() + `","event_type":"action.requested","attrs":` + attrs + `}`)})
 		return r.Action, err
 	}
-	plain, named, every := client(), client("submit_job", "call_supplier"), client(entropy.AnyCommand)
+	plain, named, every := client(), client("submit_job", "call_supplier"), client(actions.AnyCommand)
 	for _, x := range []struct {
 		who   *entropy.Client
 		attrs string
@@ -49,7 +52,7 @@ func TestProducersCommands(t *testing.T) {
 		}
 	}
 
-	p := dialPlain(t, c, "karma", token(t, c, entropy.TokenSpec{Role: entropy.RoleProducer, Name: "karma"}).Token)
+	p := dialPlain(t, c, "karma", token(t, c, auth.TokenSpec{Role: core.RoleProducer, Name: "karma"}).Token)
 	p.subscribe("_INBOX.answer")
 	if a := p.asks(`{"id":"n1","event_type":"action.requested","attrs":{"command":"submit_job"}}`); a.Error == nil || a.Error.Code != entropy.CodeForbidden {
 		t.Errorf("over NATS: %+v", a)
@@ -62,10 +65,10 @@ func TestProducersCommands(t *testing.T) {
 		func() string { return fmt.Sprintf("the dead letters are %+v", openLetters(t, c)) })
 
 	mine, err := ask(plain, `{"command":"call_supplier","approval":true}`)
-	if err != nil || mine.State != entropy.ActionAwaiting {
+	if err != nil || mine.State != actions.ActionAwaiting {
 		t.Fatalf("%+v, %v", mine, err)
 	}
-	if _, err := plain.SetAction(t.Context(), mine.ID, entropy.ActionApprove, entropy.Operation{ID: "op-1"}); entropy.ErrorCode(err) != entropy.CodeForbidden {
+	if _, err := plain.SetAction(t.Context(), mine.ID, actions.ActionApprove, entropy.Operation{ID: "op-1"}); entropy.ErrorCode(err) != entropy.CodeForbidden {
 		t.Errorf("it approved its own: %v", err)
 	}
 	if info, err := plain.WaitAction(t.Context(), mine.ID, 0); err != nil || info.Principal != mine.Principal || !strings.HasPrefix(mine.Principal, "producer:") {

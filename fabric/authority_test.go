@@ -16,6 +16,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
@@ -27,7 +29,7 @@ func certificate(t testing.TB, server, token string) func(*tls.CertificateReques
 	dir := t.TempDir()
 	return (&identity.ClientCertificate{KeyFile: filepath.Join(dir, identity.ClientKeyFile), CertFile: filepath.Join(dir, identity.ClientCertFile),
 		Fetch: func(ctx context.Context, csr string) (string, error) {
-			cert, err := dialTo(t, server, entropy.ClientConfig{Token: token}).Certify(ctx, entropy.CertificateRequest{CSR: csr})
+			cert, err := dialTo(t, server, entropy.ClientConfig{Token: token}).Certify(ctx, auth.CertificateRequest{CSR: csr})
 			return cert.Certificate, err
 		}}).Get
 }
@@ -62,10 +64,10 @@ func joinWorker(t *testing.T, dir, server string, name entropy.WorkerID, token s
 }
 
 // rotateAuthority runs both phases of a CA rotation. After each, it waits until every live worker has confirmed it.
-func rotateAuthority(t *testing.T, admin *entropy.Client) entropy.AuthorityState {
+func rotateAuthority(t *testing.T, admin *entropy.Client) auth.AuthorityState {
 	t.Helper()
-	var s entropy.AuthorityState
-	for _, phase := range []entropy.AuthorityPhase{entropy.AuthorityStart, entropy.AuthorityFinish} {
+	var s auth.AuthorityState
+	for _, phase := range []auth.AuthorityPhase{auth.AuthorityStart, auth.AuthorityFinish} {
 		if _, err := admin.RotateAuthority(t.Context(), phase); err != nil {
 			t.Fatalf("%s: %v", phase, err)
 		}
@@ -118,7 +120,7 @@ func TestRotationsUnderLoad(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, k := range tokens {
-				if _, err := admin.RotateToken(t.Context(), k.ID, entropy.TokenRotation{}); err != nil {
+				if _, err := admin.RotateToken(t.Context(), k.ID, auth.TokenRotation{}); err != nil {
 					t.Errorf("rotate the %s token: %v", k.Role, err)
 				}
 			}
@@ -127,7 +129,7 @@ func TestRotationsUnderLoad(t *testing.T) {
 			}
 			await.Until(t, "the members' key", func() bool {
 				r, err := admin.KeyRotation(t.Context())
-				return err == nil && r.Stage == entropy.KeysSettled
+				return err == nil && r.Stage == auth.KeysSettled
 			})
 			first := mustTicket(t, c).CAPin
 			rotateAuthority(t, admin)
@@ -261,7 +263,7 @@ func TestMTLS(t *testing.T) {
 		t.Error(err)
 	}
 	admin := provenAdmin(t, c)
-	other, err := admin.CreateToken(t.Context(), entropy.TokenSpec{Role: entropy.RoleAdmin})
+	other, err := admin.CreateToken(t.Context(), auth.TokenSpec{Role: core.RoleAdmin})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -270,7 +272,7 @@ func TestMTLS(t *testing.T) {
 	if _, err := dialTo(t, c.URL(), entropy.ClientConfig{Token: other.Token, Certificate: certificate(t, c.URL(), other.Token)}).Status(t.Context()); err != nil {
 		t.Errorf("with a certificate of its own: %v", err)
 	}
-	page, err := admin.Events(t.Context(), entropy.EventFilter{Type: entropy.TokenCertified})
+	page, err := admin.Events(t.Context(), entropy.EventFilter{Type: auth.TokenCertified})
 	if err != nil || len(page.Events) != 3 {
 		t.Errorf("%d keys are in the journal, want 3: %v", len(page.Events), err)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/fabric/internal/oldpair"
 	"github.com/entropy-fabric/entropy/fabric/internal/orders"
@@ -141,6 +142,6 @@ func ScrubBackups(ctx context.Context, conf backup.ScrubConfig) (backup.ScrubRes
 }
 
 // LastBackup returns the outcome of a data directory's last backup, or nil if it has had none.
-func LastBackup(dir string) (*entropy.BackupStatus, error) {
-	return note.Read[entropy.BackupStatus](dir, BackupFile)
+func LastBackup(dir string) (*service.BackupStatus, error) {
+	return note.Read[service.BackupStatus](dir, BackupFile)
 }

@@ -13,6 +13,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -23,7 +26,7 @@ import (
 func sumOf(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }
 
 // startJob submits a job and, acting as its worker, starts it.
-func (m *model) startJob(id entropy.JobID, spec entropy.JobSpec) (a entropy.Assignment) {
+func (m *model) startJob(id entropy.JobID, spec entropy.JobSpec) (a jobs.Assignment) {
 	ctx := m.t.Context()
 	spec.Command = []string{"true"}
 	r, err := m.control.Service().Submit(ctx, []entropy.Submission{{ID: id, Spec: spec}})
@@ -33,18 +36,18 @@ func (m *model) startJob(id entropy.JobID, spec entropy.JobSpec) (a entropy.Assi
 }
 
 // startAttempt starts the next attempt of a job, acting as its worker.
-func (m *model) startAttempt(id entropy.JobID) (a entropy.Assignment) {
+func (m *model) startAttempt(id entropy.JobID) (a jobs.Assignment) {
 	ctx := m.t.Context()
 	await.Until(m.t, "the job is assigned", func() bool {
 		m.claims++
-		r, err := m.worker.Claim(ctx, entropy.ClaimRequest{Incarnation: m.incarnation, ClaimSeq: m.claims, Want: 1})
+		r, err := m.worker.Claim(ctx, jobs.ClaimRequest{Incarnation: m.incarnation, ClaimSeq: m.claims, Want: 1})
 		m.must(err)
 		if len(r.Assignments) > 0 {
 			a = r.Assignments[0]
 		}
 		return a.JobID == id
 	})
-	_, err := m.worker.Ack(ctx, entropy.AckRequest{Incarnation: m.incarnation, Items: []entropy.Held{{JobID: id, AssignmentID: a.AssignmentID}}})
+	_, err := m.worker.Ack(ctx, jobs.AckRequest{Incarnation: m.incarnation, Items: []entropy.Held{{JobID: id, AssignmentID: a.AssignmentID}}})
 	m.must(err)
 	return a
 }
@@ -58,18 +61,18 @@ func (m *model) succeed(ids ...entropy.JobID) {
 }
 
 // saveCheckpoint commits a checkpoint of one file.
-func (m *model) saveCheckpoint(a entropy.Assignment, seq uint64, text string) {
-	ctx := entropy.WithPrincipal(m.t.Context(), entropy.Principal{Role: entropy.RoleWorker, Name: "w", KeyHash: "key"})
-	s := fabric.WorkerService(m.control).(entropy.CheckpointService)
-	put := func(content string) entropy.CheckpointPart {
-		part := entropy.CheckpointPart{SHA256: sumOf(content), Size: int64(len(content))}
-		m.must(s.PutCheckpointPart(ctx, entropy.CheckpointUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, CheckpointPart: part}, strings.NewReader(content)))
+func (m *model) saveCheckpoint(a jobs.Assignment, seq uint64, text string) {
+	ctx := core.WithPrincipal(m.t.Context(), core.Principal{Role: core.RoleWorker, Name: "w", KeyHash: "key"})
+	s := fabric.WorkerService(m.control).(jobs.CheckpointService)
+	put := func(content string) jobs.CheckpointPart {
+		part := jobs.CheckpointPart{SHA256: sumOf(content), Size: int64(len(content))}
+		m.must(s.PutCheckpointPart(ctx, jobs.CheckpointUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, CheckpointPart: part}, strings.NewReader(content)))
 		return part
 	}
-	manifest, err := json.Marshal(entropy.CheckpointManifest{Format: entropy.CheckpointFormat, ChunkSize: 64 << 10, Packs: []entropy.CheckpointPart{put(text)},
-		Files: []entropy.CheckpointFile{{Path: "state", Mode: 0o600, Size: int64(len(text)), Chunks: entropy.ChunkList{}.Append(entropy.Chunk{SHA256: sha256.Sum256([]byte(text)), Size: uint32(len(text))})}}})
+	manifest, err := json.Marshal(jobs.CheckpointManifest{Format: jobs.CheckpointFormat, ChunkSize: 64 << 10, Packs: []jobs.CheckpointPart{put(text)},
+		Files: []jobs.CheckpointFile{{Path: "state", Mode: 0o600, Size: int64(len(text)), Chunks: jobs.ChunkList{}.Append(jobs.Chunk{SHA256: sha256.Sum256([]byte(text)), Size: uint32(len(text))})}}})
 	m.must(err)
-	_, err = s.CommitCheckpoint(ctx, entropy.CheckpointCommit{JobID: a.JobID, AssignmentID: a.AssignmentID, Seq: seq, Manifest: put(string(manifest))})
+	_, err = s.CommitCheckpoint(ctx, jobs.CheckpointCommit{JobID: a.JobID, AssignmentID: a.AssignmentID, Seq: seq, Manifest: put(string(manifest))})
 	m.must(err)
 }
 
@@ -144,13 +147,13 @@ func TestPrunedFilesAreNotLost(t *testing.T) {
 	m, ctx := newModel(t, 1, t.TempDir(), t.TempDir()), t.Context()
 	m.succeed("pinned", "pruned")
 	m.wantMissing(false)
-	m.putRule(entropy.RetentionRule{Output: entropy.Duration(oneDay), Files: entropy.Duration(oneDay)})
-	m.changeRetention(func(r *entropy.Retention) { r.Pinned = []entropy.JobID{"pinned"} })
+	m.putRule(service.RetentionRule{Output: entropy.Duration(oneDay), Files: entropy.Duration(oneDay)})
+	m.changeRetention(func(r *service.Retention) { r.Pinned = []entropy.JobID{"pinned"} })
 	m.settle(0)
 	if r, err := fabric.PruneAt(ctx, m.control, time.Now().Add(2*oneDay), false); err != nil || r.Outputs != 1 || r.Files != 1 {
 		t.Fatal(r, err)
 	}
-	m.changeRetention(func(r *entropy.Retention) { r.Pinned = append(r.Pinned, "pruned") })
+	m.changeRetention(func(r *service.Retention) { r.Pinned = append(r.Pinned, "pruned") })
 	m.stop()
 	m.start()
 	m.wantMissing(false, slices.Concat(m.lose("store/blob/*/*"), m.lose("store/log/*/*"))...)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/fabric/internal/oldpair"
 	"github.com/entropy-fabric/entropy/fabric/internal/retention"
@@ -21,13 +22,13 @@ import (
 // backupNote is the content of [BackupFile]: the latest status, in the form that earlier
 // releases read, and a record for each location.
 type backupNote struct {
-	entropy.BackupStatus
+	service.BackupStatus
 	Locations map[string]backupRecord `json:"locations,omitempty"`
 }
 
 // backupRecord is what a data directory remembers of one backup location.
 type backupRecord struct {
-	entropy.BackupStatus
+	service.BackupStatus
 	LocationID string `json:"location_id,omitempty"`
 	Verified   string `json:"verified,omitempty"`  // name of the last verified backup, whose time is in the At field
 	ScrubDue   bool   `json:"scrub_due,omitempty"` // check the stored backups again: the last check failed or is out of date
@@ -157,7 +158,7 @@ func describeProblem(err error) string {
 }
 
 // backupAlarms returns the alarms for failed, overdue or damaged backups.
-func backupAlarms(b *entropy.BackupStatus, dir, keyFile string, now time.Time) (all []entropy.Alarm) {
+func backupAlarms(b *service.BackupStatus, dir, keyFile string, now time.Time) (all []service.Alarm) {
 	switch every := b.Interval.D(); {
 	case b.Problem != "":
 		all = append(all, alarms.New(alarms.BackupFailed, "", "the last backup failed: %s", b.Problem))
@@ -165,10 +166,10 @@ func backupAlarms(b *entropy.BackupStatus, dir, keyFile string, now time.Time) (
 		all = append(all, alarms.New(alarms.BackupOverdue, "", "backups are overdue: the last one was made at %s UTC", b.At.Format(time.DateTime)))
 	}
 	if b.Damage != "" {
-		all = append(all, entropy.Alarm{Kind: alarms.BackupDamaged, Text: b.Damage})
+		all = append(all, service.Alarm{Kind: alarms.BackupDamaged, Text: b.Damage})
 	}
 	if b.DamagedFiles > 0 {
-		all = append(all, entropy.Alarm{Kind: alarms.FilesDamaged,
+		all = append(all, service.Alarm{Kind: alarms.FilesDamaged,
 			Text: fmt.Sprintf("the last backup found damaged or missing files in the data directory (%d)", b.DamagedFiles),
 			Hint: "to list them and put their copies back, run: " + RepairFilesCommand(b.Place, dir, keyFile)})
 	}

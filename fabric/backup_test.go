@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -143,7 +144,7 @@ func TestBackupsByThemselves(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- c.Run(ctx) }()
-		var last *entropy.BackupStatus
+		var last *service.BackupStatus
 		await.Until(t, "a backup", func() bool {
 			last, err = fabric.LastBackup(c.DataDir())
 			return err == nil && last != nil

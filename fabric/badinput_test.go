@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
@@ -27,11 +29,11 @@ func TestTwoNodesOneName(t *testing.T) {
 	t.Parallel()
 	c := openControl(t)
 	register := func(host, key string) error {
-		cl := dialTo(t, c.URL(), entropy.ClientConfig{Token: secret(t, c, fabric.WorkerTokenFile), WorkerKey: key})
-		if _, err := cl.Join(t.Context(), entropy.JoinRequest{Hostname: host}); err != nil {
+		cl := dialWorker(t, c.URL(), secret(t, c, fabric.WorkerTokenFile), key)
+		if _, err := cl.Join(t.Context(), auth.JoinRequest{Hostname: host}); err != nil {
 			return err
 		}
-		_, err := cl.Register(t.Context(), entropy.Registration{Nonce: entropy.NewID(), BootID: "boot of " + host, SpoolID: "s", Slots: 1, Hostname: host, KeyHash: identity.Hash(key)})
+		_, err := cl.Register(t.Context(), jobs.Registration{Nonce: entropy.NewID(), BootID: "boot of " + host, SpoolID: "s", Slots: 1, Hostname: host, KeyHash: identity.Hash(key)})
 		return err
 	}
 	first := workerKey(t, "raspberrypi")

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/discovery"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
@@ -51,7 +53,7 @@ func TestEventsHoldNoBeaconKey(t *testing.T) {
 		return c
 	}
 	c := open()
-	made, err := c.tokens.Create(t.Context(), entropy.TokenSpec{Role: entropy.RoleJoin})
+	made, err := c.tokens.Create(t.Context(), auth.TokenSpec{Role: core.RoleJoin})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +90,7 @@ func TestEventsHoldNoBeaconKey(t *testing.T) {
 			}
 		}
 	}
-	rotated, err := c.tokens.Rotate(t.Context(), made.ID, entropy.TokenRotation{})
+	rotated, err := c.tokens.Rotate(t.Context(), made.ID, auth.TokenRotation{})
 	if err != nil {
 		t.Fatal(err)
 	}

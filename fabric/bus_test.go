@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -48,7 +49,7 @@ func submitTo(t *testing.T, c *fabric.Control, n int) {
 	for i := range batch {
 		batch[i] = entropy.Submission{ID: entropy.JobID(entropy.NewID()), Spec: entropy.JobSpec{Command: []string{"true"}, Env: map[string]string{"TOKEN": "s3cret"}}}
 	}
-	results, err := c.Service().Submit(entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"}), batch)
+	results, err := c.Service().Submit(core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "test"}), batch)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +181,7 @@ func TestKilledBetweenCommitAndPublish(t *testing.T) {
 		onBus[e.EntityID] = true
 	}
 	for _, id := range record.ids {
-		if !onBus[entropy.Entity(entropy.KindJob, string(id))] {
+		if !onBus[core.Entity(entropy.KindJob, string(id))] {
 			t.Errorf("job %s was acknowledged and is not on the bus", id)
 		}
 	}

@@ -3,7 +3,7 @@ package fabric
 import (
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/cluster/enroll"
 )
@@ -14,15 +14,15 @@ type busUsers struct{ tokens *enroll.Tokens }
 var _ bus.Users = busUsers{}
 
 // busRoles maps token roles to bus roles.
-var busRoles = map[entropy.Role]bus.Role{
-	entropy.RoleExecutor: bus.RoleExecutor, entropy.RoleProducer: bus.RoleProducer, entropy.RoleSource: bus.RoleSource, entropy.RoleViewer: bus.RoleReader,
+var busRoles = map[core.Role]bus.Role{
+	core.RoleExecutor: bus.RoleExecutor, core.RoleProducer: bus.RoleProducer, core.RoleSource: bus.RoleSource, core.RoleViewer: bus.RoleReader,
 }
 
 // BusRole returns the bus role for a token's role, or "" if the role has no access to the bus.
 //
 // Deprecated: The control plane maps token roles to the bus itself. Use the [bus.Role]
 // constants to name a role on the bus.
-func BusRole(r entropy.Role) bus.Role { return busRoles[r] }
+func BusRole(r core.Role) bus.Role { return busRoles[r] }
 
 // User implements [bus.Users].
 func (u busUsers) User(id string) (bus.Credential, bool) {

@@ -21,6 +21,9 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/all"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/approval"
@@ -56,12 +59,12 @@ func newCanaryLab(t *testing.T, cfg fabric.ControlConfig) *canaryLab {
 	c, stop := runBusControl(t, cfg)
 	runWorker(t, c)
 	l := &canaryLab{t: t, c: c, stop: stop, tokens: map[string]string{"admin": secret(t, c, fabric.AdminTokenFile), "nobody": "",
-		"producer": token(t, c, entropy.TokenSpec{Role: entropy.RoleProducer, Name: "producer"}).Token}}
-	for name, who := range map[string]entropy.TokenSpec{
-		"alice": {Level: entropy.RoleUser, Tenant: "vision"}, "mate": {Level: entropy.RoleUser, Tenant: "vision"}, "bob": {Level: entropy.RoleUser},
-		"vera": {Level: entropy.RoleViewer}, "olga": {Level: entropy.RoleOperator}, "oscar": {Level: entropy.RoleOperator},
+		"producer": token(t, c, auth.TokenSpec{Role: core.RoleProducer, Name: "producer"}).Token}}
+	for name, who := range map[string]auth.TokenSpec{
+		"alice": {Level: core.RoleUser, Tenant: "vision"}, "mate": {Level: core.RoleUser, Tenant: "vision"}, "bob": {Level: core.RoleUser},
+		"vera": {Level: core.RoleViewer}, "olga": {Level: core.RoleOperator}, "oscar": {Level: core.RoleOperator},
 	} {
-		who.Role, who.Name = entropy.RolePerson, name
+		who.Role, who.Name = core.RolePerson, name
 		l.tokens[name] = token(t, c, who).Token
 	}
 	l.plantJobs()
@@ -198,7 +201,7 @@ func (l *canaryLab) plantMessages() {
 		"asked-each": `"command":"for_each","args":{"entities":["site:1"],"action":{` + ask(messageMarker) + `}}`} {
 		l.must("oscar", "POST", "/v1/actions", envelope(id, attrs))
 		l.finish("actions", `{"id":"`+id+`"}`)
-		var own entropy.Action
+		var own actions.Action
 		if json.Unmarshal([]byte(l.must("oscar", "GET", "/v1/actions/"+id, "")), &own) != nil || !reveals(string(own.Result), messageMarker) {
 			l.t.Errorf("oscar cannot read the result of his action %s: %s", id, own.Result)
 		}
@@ -237,7 +240,7 @@ func (l *canaryLab) collectIDs() {
 	})
 	ids := map[string]bool{"vision/nightly": true}
 	for _, e := range events {
-		if kind, id := entropy.SplitEntity(e.EntityID); kind != entropy.KindToken && kind != entropy.KindWorker {
+		if kind, id := entropy.SplitEntity(e.EntityID); kind != core.KindToken && kind != core.KindWorker {
 			ids[id] = true
 		}
 	}

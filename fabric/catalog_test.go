@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/all"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/local"
@@ -51,7 +54,7 @@ func TestOneActionForMany(t *testing.T) {
 		}
 	}
 	await.Until(t, "one says hello", func() bool {
-		a, err := c.Service().Action(t.Context(), entropy.EachID("good", "good:1"))
+		a, err := c.Service().Action(t.Context(), actions.EachID("good", "good:1"))
 		return err == nil && a.Progress != nil && a.Progress.Output == "hello ada\n"
 	})
 	restarted := make(chan bool)
@@ -61,7 +64,7 @@ func TestOneActionForMany(t *testing.T) {
 	}
 	<-restarted
 	c, _ = runBusControl(t, conf)
-	result := func(id entropy.ActionID) (a entropy.ActionInfo, r entropy.ForEachResult) {
+	result := func(id entropy.ActionID) (a entropy.ActionInfo, r actions.ForEachResult) {
 		a, err := c.Service().WaitAction(await.Context(t, time.Minute), id, await.Within(time.Minute))
 		if err != nil || json.Unmarshal(a.Result, &r) != nil || len(r.Replies) != 3 {
 			t.Fatalf("%s: %v, %+v", id, err, a)
@@ -71,7 +74,7 @@ func TestOneActionForMany(t *testing.T) {
 	if a, r := result("good"); a.State != entropy.ActionSucceeded || r.Succeeded != 3 || len(a.Attempts) != 1 || !strings.Contains(string(r.Replies[2].Result), "hello ada") {
 		t.Errorf("%s: %+v", a.State, r)
 	}
-	if a, r := result("bad"); a.State != entropy.ActionFailed || r.Failed != 3 || a.Attempts[0].Kind != "partial" {
+	if a, r := result("bad"); a.State != actions.ActionFailed || r.Failed != 3 || a.Attempts[0].Kind != "partial" {
 		t.Errorf("%s: %+v", a.State, r)
 	}
 }
@@ -98,7 +101,7 @@ func TestGatheringLeavesRoom(t *testing.T) {
 func TestCommandsAreDescribed(t *testing.T) {
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
-	ops := token(t, c, entropy.TokenSpec{Role: entropy.RoleExecutor, Name: "ops-1", Commands: []string{"restart_printer", "restart_job"}})
+	ops := token(t, c, auth.TokenSpec{Role: core.RoleExecutor, Name: "ops-1", Commands: []string{"restart_printer", "restart_job"}})
 	client, err := entropy.NewClient(entropy.ClientConfig{Server: c.URL(), Token: secret(t, c, fabric.AdminTokenFile)})
 	if err != nil {
 		t.Fatal(err)
@@ -113,7 +116,7 @@ func TestCommandsAreDescribed(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- e.Run(ctx) }()
-	commands := func() []entropy.CommandInfo {
+	commands := func() []actions.CommandInfo {
 		all, err := client.Commands(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -148,7 +151,7 @@ func TestCommandsAreDescribed(t *testing.T) {
 			t.Errorf("%s: %v", attrs, err)
 		}
 	}
-	i := slices.IndexFunc(commands(), func(x entropy.CommandInfo) bool { return x.Name == "restart_job" })
+	i := slices.IndexFunc(commands(), func(x actions.CommandInfo) bool { return x.Name == "restart_job" })
 	if all := commands(); !slices.Equal(all[i].Executors, []string{"ops-1"}) || all[i].Description != "" {
 		t.Errorf("what a subscriber has claimed is described as %+v", all[i])
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -19,7 +21,7 @@ import (
 )
 
 // deliverChanges runs a job in a project. As its worker, it reports changes whose only valid entry is the file "result".
-func (m *model) deliverChanges(id entropy.JobID, outcome entropy.Outcome, reason entropy.Reason) {
+func (m *model) deliverChanges(id entropy.JobID, outcome jobs.Outcome, reason entropy.Reason) {
 	m.deliverChangesOf(m.startJob(id, entropy.JobSpec{Project: m.uploadCode(m.t.TempDir(), "")}), outcome, reason)
 }
 
@@ -31,12 +33,12 @@ func (m *model) uploadCode(dir, text string) *entropy.Tree {
 	return p
 }
 
-func (m *model) deliverChangesOf(a entropy.Assignment, outcome entropy.Outcome, reason entropy.Reason) {
+func (m *model) deliverChangesOf(a jobs.Assignment, outcome jobs.Outcome, reason entropy.Reason) {
 	ctx, id, text := m.t.Context(), a.JobID, "result of "+string(a.JobID)
-	c := entropy.Completion{JobID: id, AssignmentID: a.AssignmentID, Outcome: outcome, Reason: reason, FilesFollow: true}
+	c := jobs.Completion{JobID: id, AssignmentID: a.AssignmentID, Outcome: outcome, Reason: reason, FilesFollow: true}
 	complete := func() {
-		r, err := m.worker.Complete(ctx, entropy.CompleteRequest{Incarnation: m.incarnation, Items: []entropy.Completion{c}})
-		if err != nil || r[0].Verdict != entropy.VerdictAccepted || r[0].AwaitsFiles != c.FilesFollow {
+		r, err := m.worker.Complete(ctx, jobs.CompleteRequest{Incarnation: m.incarnation, Items: []jobs.Completion{c}})
+		if err != nil || r[0].Verdict != jobs.VerdictAccepted || r[0].AwaitsFiles != c.FilesFollow {
 			m.t.Fatal(r, err)
 		}
 	}
@@ -53,12 +55,12 @@ func (m *model) deliverChangesOf(a entropy.Assignment, outcome entropy.Outcome, 
 	list, history, err := state.EncodeTree()
 	m.must(err)
 	for _, blob := range []string{text, string(history), string(list)} {
-		u := entropy.ArtifactUpload{JobID: id, AssignmentID: a.AssignmentID, SHA256: sumOf(blob), Size: int64(len(blob)), Changes: 1}
+		u := jobs.ArtifactUpload{JobID: id, AssignmentID: a.AssignmentID, SHA256: sumOf(blob), Size: int64(len(blob)), Changes: 1}
 		_, err := m.worker.StageArtifact(ctx, u, strings.NewReader(blob))
 		m.must(err)
 		c.Blobs = append(c.Blobs, entropy.Artifact{SHA256: u.SHA256, Size: u.Size})
 	}
-	c.FilesFollow, c.Delivery = false, &entropy.FileDelivery{Changes: &entropy.Tree{SHA256: c.Blobs[2].SHA256, Size: int64(len(text))}}
+	c.FilesFollow, c.Delivery = false, &jobs.FileDelivery{Changes: &entropy.Tree{SHA256: c.Blobs[2].SHA256, Size: int64(len(text))}}
 	complete()
 	complete()
 }
@@ -80,16 +82,16 @@ func TestChangesAreKeptUntilTheyExpire(t *testing.T) {
 		m.must(fabric.SweepProjectsAt(ctx, m.control, time.Now().Add(after)))
 		m.must(fabric.EmptyTrashAt(ctx, m.control, time.Now().Add(after)))
 	}
-	m.deliverChanges("kept", entropy.OutcomeSucceeded, "")
-	m.deliverChanges("deleted", entropy.OutcomeSucceeded, "")
+	m.deliverChanges("kept", jobs.OutcomeSucceeded, "")
+	m.deliverChanges("deleted", jobs.OutcomeSucceeded, "")
 	m.wantMissing(false)
 	m.wantMissing(false, m.lose(blob("kept"))...)
 	m.wantMissing(true)
-	m.putRule(entropy.RetentionRule{Files: entropy.Duration(90 * oneDay)})
+	m.putRule(service.RetentionRule{Files: entropy.Duration(90 * oneDay)})
 	m.settle(0)
 	_, err := fabric.PruneAt(ctx, m.control, time.Now().Add(2*oneDay), false)
 	m.must(err)
-	_, err = m.control.Service().(entropy.DiskService).DeleteFiles(ctx, "deleted")
+	_, err = m.control.Service().(service.DiskService).DeleteFiles(ctx, "deleted")
 	m.must(err)
 	expire(29 * oneDay)
 	want("kept", true)
@@ -120,9 +122,9 @@ func TestChangesAreKeptUntilTheyExpire(t *testing.T) {
 func TestChangesOfAPinnedJobDoNotExpire(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	m, ctx := newModel(t, 1, t.TempDir(), t.TempDir()), t.Context()
-	m.deliverChanges("best", entropy.OutcomeSucceeded, "")
+	m.deliverChanges("best", jobs.OutcomeSucceeded, "")
 	for _, pinned := range [][]entropy.JobID{{"best"}, nil} {
-		m.changeRetention(func(r *entropy.Retention) { r.Pinned = pinned })
+		m.changeRetention(func(r *service.Retention) { r.Pinned = pinned })
 		m.must(fabric.SweepProjectsAt(ctx, m.control, time.Now().Add(31*oneDay)))
 		m.must(fabric.EmptyTrashAt(ctx, m.control, time.Now().Add(31*oneDay)))
 		paths, _, err := project.Fetch(ctx, m.control.Service(), "best", t.TempDir())
@@ -135,10 +137,10 @@ func TestChangesOfAPinnedJobDoNotExpire(t *testing.T) {
 func TestChangesOfDroppedAttemptsExpire(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	m, ctx := newModel(t, 1, t.TempDir(), t.TempDir()), t.Context()
-	m.deliverChanges("long", entropy.OutcomeStopped, entropy.ReasonEvacuate)
-	for range entropy.MaxAttemptsKept {
-		c := entropy.Completion{JobID: "long", AssignmentID: m.startAttempt("long").AssignmentID, Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonEvacuate}
-		_, err := m.worker.Complete(ctx, entropy.CompleteRequest{Incarnation: m.incarnation, Items: []entropy.Completion{c}})
+	m.deliverChanges("long", jobs.OutcomeStopped, entropy.ReasonEvacuate)
+	for range jobs.MaxAttemptsKept {
+		c := jobs.Completion{JobID: "long", AssignmentID: m.startAttempt("long").AssignmentID, Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonEvacuate}
+		_, err := m.worker.Complete(ctx, jobs.CompleteRequest{Incarnation: m.incarnation, Items: []jobs.Completion{c}})
 		m.must(err)
 	}
 	for _, age := range []time.Duration{29 * oneDay, 31 * oneDay} {
@@ -154,7 +156,7 @@ func TestChangesOfDroppedAttemptsExpire(t *testing.T) {
 func TestARuleReleasesTheProjectsOfOldHereJobs(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	m, ctx, dir := newModel(t, 1, t.TempDir(), t.TempDir()), t.Context(), t.TempDir()
-	service, later := m.control.Service(), time.Now().Add(31*oneDay)
+	lab, later := m.control.Service(), time.Now().Add(31*oneDay)
 	code := func(id string) string { return strings.Repeat(id, 300_000) }
 	here := &entropy.Here{Dir: entropy.Directory{Path: dir}, Copy: true}
 	for _, id := range []string{"old", "pinned", "project", "unfinished"} {
@@ -163,15 +165,15 @@ func TestARuleReleasesTheProjectsOfOldHereJobs(t *testing.T) {
 			spec.Here = nil
 		}
 		if a := m.startJob(entropy.JobID(id), spec); id != "unfinished" {
-			m.deliverChangesOf(a, entropy.OutcomeSucceeded, "")
+			m.deliverChangesOf(a, jobs.OutcomeSucceeded, "")
 		}
 	}
-	policy, err := service.Policy(ctx)
+	policy, err := lab.Policy(ctx)
 	m.must(err)
 	policy.Retention.Pinned = []entropy.JobID{"pinned"}
-	_, err = service.SetPolicy(ctx, policy, entropy.Operation{ID: "pin"})
+	_, err = lab.SetPolicy(ctx, policy, entropy.Operation{ID: "pin"})
 	m.must(err)
-	m.putRule(entropy.RetentionRule{Files: entropy.Duration(90 * oneDay)})
+	m.putRule(service.RetentionRule{Files: entropy.Duration(90 * oneDay)})
 	prune := func(wantFreed int, gone ...string) {
 		t.Helper()
 		m.settle(0)
@@ -188,10 +190,10 @@ func TestARuleReleasesTheProjectsOfOldHereJobs(t *testing.T) {
 	prune(0)
 	before, err := fabric.DiskOf(m.control).DiskUsage(ctx, "")
 	m.must(err)
-	if status, err := service.Status(ctx); err != nil || status.Releasable != int64(len(code("old"))) {
+	if status, err := lab.Status(ctx); err != nil || status.Releasable != int64(len(code("old"))) {
 		t.Errorf("the status offers %d bytes: %v", status.Releasable, err)
 	}
-	m.putRule(entropy.RetentionRule{Projects: entropy.Duration(30 * oneDay)})
+	m.putRule(service.RetentionRule{Projects: entropy.Duration(30 * oneDay)})
 	dry, err := fabric.PruneAt(ctx, m.control, later, true)
 	if trash, _ := os.ReadDir(filepath.Join(m.dir, "store/trash")); err != nil || len(trash) > 0 || dry.FileBytes != int64(len(code("old"))) {
 		t.Fatalf("a dry run counts %d bytes, and leaves %v in the trash: %v", dry.FileBytes, trash, err)
@@ -201,12 +203,12 @@ func TestARuleReleasesTheProjectsOfOldHereJobs(t *testing.T) {
 	if after, err := fabric.DiskOf(m.control).DiskUsage(ctx, ""); err != nil || before.Inputs-after.Inputs != int64(len(code("old"))) {
 		t.Errorf("the tenant's inputs went from %d to %d bytes: %v", before.Inputs, after.Inputs, err)
 	}
-	if _, err := service.Retry(ctx, "old", entropy.Operation{ID: "retry"}); !strings.Contains(fmt.Sprint(err), "entropy retry old --here") {
+	if _, err := lab.Retry(ctx, "old", entropy.Operation{ID: "retry"}); !strings.Contains(fmt.Sprint(err), "entropy retry old --here") {
 		t.Errorf("a retry: %v", err)
 	}
-	old, err := service.Job(ctx, "old")
+	old, err := lab.Job(ctx, "old")
 	m.must(err)
-	if _, err := onlyResult(service.Submit(ctx, []entropy.Submission{{ID: "clone", Spec: old.Spec}})); !strings.Contains(fmt.Sprint(err), "there with --here") {
+	if _, err := onlyResult(lab.Submit(ctx, []entropy.Submission{{ID: "clone", Spec: old.Spec}})); !strings.Contains(fmt.Sprint(err), "there with --here") {
 		t.Errorf("a clone: %v", err)
 	}
 }

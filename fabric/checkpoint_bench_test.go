@@ -11,8 +11,11 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/workerclient"
 )
 
 const gigabyte = 1 << 30
@@ -25,7 +28,7 @@ func BenchmarkCheckpoint(b *testing.B) {
 	saver := checkpoint.New(conf)
 	content := make([]byte, gigabyte, gigabyte+1)
 	rand.NewChaCha8([32]byte{1}).Read(content)
-	save := func(b *testing.B) entropy.Checkpoint {
+	save := func(b *testing.B) jobs.Checkpoint {
 		b.Helper()
 		began := time.Now()
 		name := filepath.Join(conf.Dir.Job(), "state")
@@ -71,7 +74,7 @@ func BenchmarkCheckpoint(b *testing.B) {
 	b.Run("restore", func(b *testing.B) {
 		c := record()
 		b.SetBytes(c.Size)
-		if note, err := checkpoint.Restore(b.Context(), conf, remote, []entropy.Checkpoint{c}); err != nil || !strings.HasPrefix(note, "restored") {
+		if note, err := checkpoint.Restore(b.Context(), conf, remote, []jobs.Checkpoint{c}); err != nil || !strings.HasPrefix(note, "restored") {
 			b.Fatalf("%q, %v", note, err)
 		}
 	})
@@ -79,7 +82,7 @@ func BenchmarkCheckpoint(b *testing.B) {
 
 // runningSaver starts a job. It returns the configuration and the service for saving the job's checkpoints, and a
 // function that returns the newest recorded checkpoint.
-func runningSaver(b *testing.B) (checkpoint.Config, entropy.WorkerService, func() entropy.Checkpoint) {
+func runningSaver(b *testing.B) (checkpoint.Config, service.WorkerService, func() jobs.Checkpoint) {
 	b.Helper()
 	ctx := b.Context()
 	check := func(err error) {
@@ -99,21 +102,21 @@ func runningSaver(b *testing.B) (checkpoint.Config, entropy.WorkerService, func(
 	check(err)
 	key, err := identity.NewWorkerKey("w")
 	check(err)
-	w, err := entropy.NewClient(entropy.ClientConfig{Server: c.URL(), Token: join, WorkerKey: key})
+	w, err := workerclient.New(workerclient.Config{ClientConfig: entropy.ClientConfig{Server: c.URL(), Token: join}, Key: key})
 	check(err)
 	spec := entropy.JobSpec{Command: []string{"true"}, Checkpoint: &entropy.CheckpointPolicy{}, AckTimeout: entropy.Duration(time.Minute)}
 	sub, err := c.Service().Submit(ctx, []entropy.Submission{{Spec: spec}})
 	check(err)
-	reg, err := w.Register(ctx, entropy.Registration{Nonce: entropy.NewID(), KeyHash: identity.Hash(key), BootID: "b", SpoolID: "s", Slots: 1})
+	reg, err := w.Register(ctx, jobs.Registration{Nonce: entropy.NewID(), KeyHash: identity.Hash(key), BootID: "b", SpoolID: "s", Slots: 1})
 	check(err)
-	claim, err := w.Claim(ctx, entropy.ClaimRequest{Incarnation: reg.Incarnation, ClaimSeq: 1, Want: 1, Wait: entropy.Duration(10 * time.Second)})
+	claim, err := w.Claim(ctx, jobs.ClaimRequest{Incarnation: reg.Incarnation, ClaimSeq: 1, Want: 1, Wait: entropy.Duration(10 * time.Second)})
 	check(err)
 	a := claim.Assignments[0]
-	_, err = w.Ack(ctx, entropy.AckRequest{Incarnation: reg.Incarnation, Items: []entropy.Held{{JobID: a.JobID, AssignmentID: a.AssignmentID}}})
+	_, err = w.Ack(ctx, jobs.AckRequest{Incarnation: reg.Incarnation, Items: []entropy.Held{{JobID: a.JobID, AssignmentID: a.AssignmentID}}})
 	check(err)
 	dir := checkpoint.At(b.TempDir())
 	check(dir.Make(spec.Checkpoint))
-	return checkpoint.Config{Dir: dir, JobID: a.JobID, AssignmentID: a.AssignmentID}, w, func() entropy.Checkpoint {
+	return checkpoint.Config{Dir: dir, JobID: a.JobID, AssignmentID: a.AssignmentID}, w, func() jobs.Checkpoint {
 		j, err := c.Service().Job(ctx, sub[0].ID)
 		check(err)
 		return j.ResumeFrom()[0]

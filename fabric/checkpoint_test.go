@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -111,7 +112,7 @@ func TestCheckpointLargerThanTheDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if e.Type == entropy.JobCheckpointRefused && strings.Contains(string(e.Attrs), "not enough disk space") {
+		if e.Type == jobs.JobCheckpointRefused && strings.Contains(string(e.Attrs), "not enough disk space") {
 			refusals++
 		}
 	}

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/all"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/local"
@@ -18,7 +21,7 @@ import (
 
 // byTest returns a context with the principal that requests actions in these tests.
 func byTest(t testing.TB) context.Context {
-	return entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
+	return core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "test"})
 }
 
 // wish requests an action on a job.
@@ -89,7 +92,7 @@ func TestClaims(t *testing.T) {
 	wish(t, c, "stranger", "restart_job", "abc123")
 	untilWaits(t, c, "stranger", "for a subscriber of restart_job: there is no job abc123 here")
 
-	made := token(t, c, entropy.TokenSpec{Role: entropy.RoleExecutor, Name: "ops-1", Commands: []string{"restart_job"}})
+	made := token(t, c, auth.TokenSpec{Role: core.RoleExecutor, Name: "ops-1", Commands: []string{"restart_job"}})
 	leave := runExecutor(t, c.BusURL(), "ops-1", made.Token)
 	untilDone(t, c, "stranger", "ops-1")
 	wish(t, c, "claimed", "restart_job", "known")
@@ -107,7 +110,7 @@ func TestClaims(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	policy.Commands = map[string]entropy.CommandPolicy{"restart_job": {Executor: entropy.ByFabric}}
+	policy.Commands = map[string]actions.CommandPolicy{"restart_job": {Executor: actions.ByFabric}}
 	if policy, err = c.Service().SetPolicy(byTest(t), policy, entropy.Operation{}); err != nil {
 		t.Fatal(err)
 	}

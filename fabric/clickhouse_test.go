@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
@@ -96,10 +97,10 @@ func TestClickHouseComesLate(t *testing.T) {
 	if lag := scrape(t, c, `entropy_outbox_lag_events{sink="clickhouse"}`); lag == "" || strings.HasSuffix(lag, " 0") {
 		t.Errorf("the metric is %q", lag)
 	}
-	var alone []entropy.ActionStats
+	var alone []analysis.ActionStats
 	eventually(t, 60*time.Second, func() bool {
 		var err error
-		alone, err = client.ActionStats(t.Context(), entropy.ActionStatsFilter{})
+		alone, err = client.ActionStats(t.Context(), analysis.ActionStatsFilter{})
 		return err == nil && len(alone) == 2 && alone[1].Command == "submit_job" && alone[1].Open == 0
 	}, func() string { return fmt.Sprintf("%+v", alone) })
 	if alone[1].Succeeded != 14 || alone[1].MTTA == nil || alone[0].Open != 6 {
@@ -114,7 +115,7 @@ func TestClickHouseComesLate(t *testing.T) {
 		status, err := client.Status(t.Context())
 		return err == nil && s.Behind == 0 && len(status.Alarms) == 0
 	}, func() string { s, _ := c.ClickHouse(); return fmt.Sprintf("%+v", s) })
-	together, err := client.ActionStats(t.Context(), entropy.ActionStatsFilter{})
+	together, err := client.ActionStats(t.Context(), analysis.ActionStatsFilter{})
 	if d := ledgertest.Differ(together, alone); err != nil || d != "" {
 		t.Error(d, err)
 	}
@@ -168,7 +169,7 @@ func TestOldEventsGo(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, _, err := l.Record(t.Context(), at, []entropy.Observation{{Event: e, Body: body}}, nil); err != nil {
+			if _, _, err := l.Record(t.Context(), at, []analysis.Observation{{Event: e, Body: body}}, nil); err != nil {
 				t.Fatal(err)
 			}
 			if row, err := l.Last(t.Context()); err != nil || i == 0 && l.SetCursor(t.Context(), "rules", row) != nil {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/fabric"
 )
 
@@ -26,8 +28,8 @@ func (p *plain) publishBinary(subject, body string, attributes ...string) {
 func TestCloudEventsFromTheBus(t *testing.T) {
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
-	ctx := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
-	karma := dialPlain(t, c, "karma", token(t, c, entropy.TokenSpec{Role: entropy.RoleProducer, Name: "karma"}).Token)
+	ctx := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "test"})
+	karma := dialPlain(t, c, "karma", token(t, c, auth.TokenSpec{Role: core.RoleProducer, Name: "karma"}).Token)
 	const requested, data = "io.entropy.action.requested", `{"command":"call_supplier","args":{"slot":"16:30"}}`
 	karma.publish("actions.requested", `{"specversion":"1.0","id":"structured","source":"/karma?component=rules","type":"`+requested+`","subject":"slot:1","tenant":"foo","data":`+data+`}`)
 	karma.publishBinary("actions.requested", data, "id=binary", "source=/karma?component=rules", "type="+requested, "subject=slot:1", "tenant=foo")
@@ -45,7 +47,7 @@ func TestCloudEventsFromTheBus(t *testing.T) {
 		t.Errorf("the dead letter: %v, %s, %s", err, letter.Message, letter.Raw)
 	}
 
-	shop := dialPlain(t, c, "shop", token(t, c, entropy.TokenSpec{Role: entropy.RoleSource, Name: "shop"}).Token)
+	shop := dialPlain(t, c, "shop", token(t, c, auth.TokenSpec{Role: core.RoleSource, Name: "shop"}).Token)
 	shop.publish("events.normalized", `{"specversion":"1.0","id":"1","source":"/shop","type":"com.example.paid","subject":"order:7","data":{"sum":1}}`)
 	shop.publishBinary("events.normalized.shop", `{"sum":2}`, "id=2", "source=/shop", "type=com.example.paid", "subject=order:7")
 	eventually(t, time.Minute, func() bool {
@@ -59,7 +61,7 @@ func TestCloudEventsFromTheBus(t *testing.T) {
 func TestSameIDFromTwoSources(t *testing.T) {
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
-	ctx := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
+	ctx := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "test"})
 	ask := func(source, slot string) (entropy.ActionResult, error) {
 		return c.Service().RequestAction(ctx, entropy.ActionRequest{Envelope: fmt.Appendf(nil,
 			`{"id":"1","event_type":"action.requested","entity_id":"slot:%s","source":{"system":%q},"attrs":{"command":"call_supplier"}}`, slot, source)})

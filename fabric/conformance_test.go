@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/entropytest"
 	"github.com/entropy-fabric/entropy/fabric"
@@ -43,8 +44,8 @@ func TestConformanceInProcess(t *testing.T) {
 	t.Parallel()
 	entropytest.Service(t, func(t *testing.T) entropytest.Fabric {
 		c := openControl(t)
-		return entropytest.Fabric{Service: c.Service(), Worker: func(name entropy.WorkerID) entropy.WorkerService {
-			return entropy.AsWorker(c.Service().(entropy.WorkerService), entropytest.Principal(name))
+		return entropytest.Fabric{Service: c.Service(), Worker: func(name entropy.WorkerID) service.WorkerService {
+			return service.AsWorker(c.Service().(service.WorkerService), entropytest.Principal(name))
 		}}
 	})
 }
@@ -72,18 +73,9 @@ func TestConformanceOverHTTP(t *testing.T) {
 			}
 			return keys[name]
 		}
-		dial := func(conf entropy.ClientConfig) *entropy.Client {
-			conf.Server = c.URL()
-			cl, err := entropy.NewClient(conf)
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(cl.CloseIdle)
-			return cl
-		}
-		return entropytest.Fabric{Service: dial(entropy.ClientConfig{Token: admin}),
-			Worker: func(name entropy.WorkerID) entropy.WorkerService {
-				return dial(entropy.ClientConfig{Token: join, WorkerKey: key(name)})
+		return entropytest.Fabric{Service: dialTo(t, c.URL(), entropy.ClientConfig{Token: admin}),
+			Worker: func(name entropy.WorkerID) service.WorkerService {
+				return dialWorker(t, c.URL(), join, key(name))
 			},
 			KeyHash: func(name entropy.WorkerID) string { return identity.Hash(key(name)) }}
 	})

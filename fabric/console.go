@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric/internal/overview"
 )
@@ -20,7 +23,7 @@ const historyJobs = 10_000
 
 // loadHistory loads the history of jobs and workers from before this start.
 func (c *Control) loadHistory(ctx context.Context) {
-	jobs, err := c.journal.Ended(ctx, time.Now().Add(-entropy.MaxHistory), historyJobs)
+	jobs, err := c.journal.Ended(ctx, time.Now().Add(-jobs.MaxHistory), historyJobs)
 	if err == nil {
 		err = c.journal.EachLeased(ctx, func(j *entropy.Job) error {
 			jobs = append(jobs, j)
@@ -29,7 +32,7 @@ func (c *Control) loadHistory(ctx context.Context) {
 	}
 	workers, werr := c.journal.Workers(ctx)
 	for _, w := range workers {
-		page, err := c.journal.Events(ctx, entropy.EventFilter{Entity: entropy.Entity(entropy.KindWorker, string(w.ID)), Limit: historyJobs})
+		page, err := c.journal.Events(ctx, entropy.EventFilter{Entity: core.Entity(core.KindWorker, string(w.ID)), Limit: historyJobs})
 		if err == nil && len(page.Events) < historyJobs { // without all its events, the worker's history starts now
 			c.history.LoadWorker(w.ID, page.Events)
 		}
@@ -42,13 +45,13 @@ func (c *Control) loadHistory(ctx context.Context) {
 }
 
 // History returns the jobs that each worker has run since the given time. It covers at most one day.
-func (c *Control) History(since time.Time) entropy.History { return c.history.History(since) }
+func (c *Control) History(since time.Time) jobs.History { return c.history.History(since) }
 
 // dismissedFile lists the problems that users have dismissed from the console's overview.
 const dismissedFile = "dismissed.json"
 
 func (c *Control) overview() *overview.Overview {
-	kinds := func() []entropy.Concern { return append(c.system.RejectedSends(), c.system.SlowStarts()...) }
+	kinds := func() []service.Concern { return append(c.system.RejectedSends(), c.system.SlowStarts()...) }
 	return overview.New(overview.Config{Service: c.Service(), Journal: c.journal.Reader, Analyzer: c.Entropy(), Problems: c.problems,
 		Listed: c.listed, Idle: c.activity.Idle, Kinds: kinds, File: filepath.Join(c.cfg.DataDir, dismissedFile), Now: time.Now})
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/dashboard"
@@ -327,7 +328,7 @@ func (c *Control) openStorage(ctx context.Context) (err error) {
 		}
 		c.journal.Tap(c.traces.Follow)
 	}
-	c.journal.Tap(func([]entropy.Change) { c.relays.each((*outbox.Relay).Wake) })
+	c.journal.Tap(func([]core.Change) { c.relays.each((*outbox.Relay).Wake) })
 	if c.store, err = artifact.Open(storeConf); err != nil {
 		return err
 	}
@@ -528,7 +529,7 @@ func (c *Control) URL() string {
 }
 
 // Service returns the control plane's API for in-process use by the program that embeds it.
-func (c *Control) Service() entropy.Service { return service{c.system, c} }
+func (c *Control) Service() entropy.Service { return controlService{c.system, c} }
 
 // DataDir returns the data directory.
 func (c *Control) DataDir() string { return c.cfg.DataDir }

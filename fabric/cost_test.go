@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
@@ -125,7 +126,7 @@ func countJobEvents(t testing.TB, c *fabric.Control, after uint64) (all, returne
 				continue
 			}
 			all++
-			if e, err := entropy.DecodeJobEvent(raw); err == nil && e.Attrs.Cause == entropy.CauseReturned {
+			if e, err := jobs.DecodeJobEvent(raw); err == nil && e.Attrs.Cause == entropy.CauseReturned {
 				returned++
 			}
 		}

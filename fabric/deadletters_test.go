@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -28,7 +31,7 @@ func openLetters(t *testing.T, c *fabric.Control) []*entropy.DeadLetter {
 func TestRubbishOnTheBus(t *testing.T) {
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
-	ctx := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
+	ctx := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "test"})
 	rubbish := map[string]string{ // maps each message to the expected error text
 		`{"ts": `: "JSON",
 		`{"id":"b1","event_type":"action.requested","attrs":{"args":{}}}`:                                                   "command is missing",
@@ -42,14 +45,14 @@ func TestRubbishOnTheBus(t *testing.T) {
 		`{"id":"b7","event_type":"action.requested","attrs":{"command":"x","ttl_sec":"soon"}}`: "ttl_sec may not be a JSON string",
 		`{"id":"b8","ts":"yesterday","event_type":"action.requested","attrs":{"command":"x"}}`: "the time",
 	}
-	karma := dialPlain(t, c, "karma", token(t, c, entropy.TokenSpec{Role: entropy.RoleProducer, Name: "karma"}).Token)
+	karma := dialPlain(t, c, "karma", token(t, c, auth.TokenSpec{Role: core.RoleProducer, Name: "karma"}).Token)
 	for range 3 {
 		for raw := range rubbish {
 			karma.publish("actions.requested", raw)
 		}
 	}
 	karma.publish("actions.requested", `{"id":"good","ts":"1999-01-01T00:00:00Z","event_type":"action.requested","entity_id":"t:1","attrs":{"command":"nobody_does_this","ttl_sec":1}}`)
-	x := token(t, c, entropy.TokenSpec{Role: entropy.RoleExecutor, Name: "e1", Commands: []string{"x"}})
+	x := token(t, c, auth.TokenSpec{Role: core.RoleExecutor, Name: "e1", Commands: []string{"x"}})
 	e1 := dialPlain(t, c, "e1", x.Token)
 	e1.publish("actions.result.e1", `{"id":"half`)
 
@@ -62,7 +65,7 @@ func TestRubbishOnTheBus(t *testing.T) {
 			t.Fatal(err)
 		}
 		switch says, known := rubbish[string(full.Raw)]; {
-		case d.ID == "good" && d.Reason == string(entropy.FailedExpired):
+		case d.ID == "good" && d.Reason == string(actions.FailedExpired):
 		case known && strings.Contains(d.Message, says) && d.Subject == "actions.requested":
 		case full.Size > len(full.Raw) && strings.HasPrefix(string(full.Raw), `{"id":"b5"`) && strings.Contains(d.Message, "bytes"):
 		case d.Subject == "actions.result.e1":
@@ -103,11 +106,11 @@ func TestGivenUpByTheBus(t *testing.T) {
 			})
 		}()
 	}
-	plc := dialPlain(t, c, "plc", token(t, c, entropy.TokenSpec{Role: entropy.RoleSource, Name: "plc"}).Token)
+	plc := dialPlain(t, c, "plc", token(t, c, auth.TokenSpec{Role: core.RoleSource, Name: "plc"}).Token)
 	plc.publish("events.normalized.plc.line3.motor", `{"id":"m1","ts":"2026-01-31T16:42:00Z","event_type":"a","entity_id":"k:1"}`)
 	eventually(t, time.Minute, func() bool {
 		all, err := c.Bus().Read(t.Context(), bus.StreamDeadLetters, 0, 10)
-		return err == nil && len(all) == 1 && strings.Contains(string(all[0].Data), entropy.DeadLetterAdded)
+		return err == nil && len(all) == 1 && strings.Contains(string(all[0].Data), actions.DeadLetterAdded)
 	}, func() string { return "it is not on actions.dlq" })
 	cancel()
 	for range 2 {
@@ -116,7 +119,7 @@ func TestGivenUpByTheBus(t *testing.T) {
 		}
 	}
 	letters := openLetters(t, c)
-	if len(letters) != 1 || letters[0].Subject != "events.normalized.plc.line3.motor" || letters[0].Reason != entropy.Unprocessable {
+	if len(letters) != 1 || letters[0].Subject != "events.normalized.plc.line3.motor" || letters[0].Reason != actions.Unprocessable {
 		t.Fatalf("%d letters: %+v", len(letters), letters)
 	}
 	eventually(t, time.Minute, func() bool {
@@ -174,7 +177,7 @@ func TestRubbishWithoutEnd(t *testing.T) {
 	if err := fabric.FillDeadLetters(c); err != nil {
 		t.Fatal(err)
 	}
-	karma := dialPlain(t, c, "karma", token(t, c, entropy.TokenSpec{Role: entropy.RoleProducer, Name: "karma"}).Token)
+	karma := dialPlain(t, c, "karma", token(t, c, auth.TokenSpec{Role: core.RoleProducer, Name: "karma"}).Token)
 	const more = 400 // exceeds the limit on pending messages
 	for i := range more {
 		karma.publish("actions.requested", fmt.Sprintf("rubbish %d", i))
@@ -207,20 +210,20 @@ type hand struct {
 }
 
 func newHand(t *testing.T, c *fabric.Control, name, command string) *hand {
-	h := &hand{plain: dialPlain(t, c, name, token(t, c, entropy.TokenSpec{Role: entropy.RoleExecutor, Name: name, Commands: []string{command}}).Token), name: name}
+	h := &hand{plain: dialPlain(t, c, name, token(t, c, auth.TokenSpec{Role: core.RoleExecutor, Name: name, Commands: []string{command}}).Token), name: name}
 	h.subscribe("actions.verdict." + name)
 	return h
 }
 
 // order fetches the next order (the message that tells an executor to run an action) for a command.
-func (h *hand) order(command string) entropy.ActionOrder {
+func (h *hand) order(command string) actions.ActionOrder {
 	h.t.Helper()
 	inbox := "_INBOX_" + h.name + ".pull"
 	h.subscribe(inbox)
 	request := `{"batch":1,"expires":30000000000}`
 	h.send("PUB $JS.API.CONSUMER.MSG.NEXT.ACTIONS_ORDERS.exec-%s %s %d\r\n%s\r\n", command, inbox, len(request), request)
 	_, body, refused := h.next()
-	var e struct{ Attrs entropy.ActionOrder }
+	var e struct{ Attrs actions.ActionOrder }
 	if err := json.Unmarshal([]byte(body), &e); err != nil || refused != "" {
 		h.t.Fatalf("no order: %s %s %v", refused, body, err)
 	}
@@ -229,16 +232,16 @@ func (h *hand) order(command string) entropy.ActionOrder {
 
 // says publishes a report of type "action."+typ about the order o, under the executor name in the parameter "as". It
 // returns the control plane's verdict on the report, with its message or the NATS server's error.
-func (h *hand) says(o entropy.ActionOrder, subject, as, typ string) (verdict, message string) {
+func (h *hand) says(o actions.ActionOrder, subject, as, typ string) (verdict, message string) {
 	h.t.Helper()
 	h.n++
-	attrs, err := json.Marshal(entropy.ActionReport{ActionID: o.ActionID, AttemptID: o.AttemptID, Executor: as, Result: json.RawMessage(`{"by":"` + h.name + `"}`)})
+	attrs, err := json.Marshal(actions.ActionReport{ActionID: o.ActionID, AttemptID: o.AttemptID, Executor: as, Result: json.RawMessage(`{"by":"` + h.name + `"}`)})
 	if err != nil {
 		h.t.Fatal(err)
 	}
 	h.publish(subject, fmt.Sprintf(`{"id":"%s-%d","event_type":"action.%s","attrs":%s}`, h.name, h.n, typ, attrs))
 	_, body, refused := h.next()
-	var v entropy.ActionVerdict
+	var v actions.ActionVerdict
 	if refused == "" {
 		if err := json.Unmarshal([]byte(body), &v); err != nil {
 			h.t.Fatalf("%q: %v", body, err)
@@ -256,7 +259,7 @@ func TestForgedReports(t *testing.T) {
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
 	honest, evil, peer := newHand(t, c, "honest", "work"), newHand(t, c, "evil", "other"), newHand(t, c, "peer", "work")
-	admin := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
+	admin := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "test"})
 	if _, err := c.Service().RequestAction(admin, entropy.ActionRequest{Envelope: []byte(`{"id":"a1","event_type":"action.requested","attrs":{"command":"work"}}`)}); err != nil {
 		t.Fatal(err)
 	}
@@ -269,22 +272,22 @@ func TestForgedReports(t *testing.T) {
 			{"actions.result.evil", "honest", "succeeded", "evil sent a report under the name"},
 			{"actions.result.honest", "honest", "succeeded", "Permissions Violation"},
 		} {
-			if verdict, message := evil.says(o, try.subject, try.as, try.typ); verdict != entropy.ReportRefused && verdict != "" || !strings.Contains(message, try.says) {
+			if verdict, message := evil.says(o, try.subject, try.as, try.typ); verdict != actions.ReportRefused && verdict != "" || !strings.Contains(message, try.says) {
 				t.Errorf("%s, %s of %s on %s: %q %q", when, try.typ, try.as, try.subject, verdict, message)
 			}
 		}
 	}
 	forged("before it is accepted")
 	for _, typ := range []string{"accepted", "started"} {
-		if verdict, message := honest.says(o, "actions.progress.honest", "honest", typ); verdict != entropy.ReportAccepted {
+		if verdict, message := honest.says(o, "actions.progress.honest", "honest", typ); verdict != actions.ReportAccepted {
 			t.Fatalf("%s: %s %s", typ, verdict, message)
 		}
 	}
 	forged("while it runs")
-	if verdict, message := peer.says(o, "actions.result.peer", "peer", "succeeded"); verdict != entropy.ReportRefused {
+	if verdict, message := peer.says(o, "actions.result.peer", "peer", "succeeded"); verdict != actions.ReportRefused {
 		t.Errorf("one of the same command: %s %s", verdict, message)
 	}
-	if verdict, message := honest.says(o, "actions.result.honest", "honest", "succeeded"); verdict != entropy.ReportAccepted {
+	if verdict, message := honest.says(o, "actions.result.honest", "honest", "succeeded"); verdict != actions.ReportAccepted {
 		t.Errorf("the honest one: %s %s", verdict, message)
 	}
 	forged("after its end")

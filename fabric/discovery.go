@@ -20,6 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/locate"
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 	"github.com/entropy-fabric/entropy/internal/retry"
+	"github.com/entropy-fabric/entropy/internal/workerclient"
 )
 
 // serverFile is where a worker remembers its control plane's address.
@@ -163,7 +164,7 @@ const (
 )
 
 // run searches for the control plane whenever it is unreachable, and points the client at its new address.
-func (f *finder) run(ctx context.Context, client *entropy.Client) {
+func (f *finder) run(ctx context.Context, client *workerclient.Client) {
 	for {
 		select {
 		case <-ctx.Done():

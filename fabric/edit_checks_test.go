@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/project"
 )
 
@@ -38,7 +40,7 @@ func TestEditsCountAgainstTheQuota(t *testing.T) {
 	t.Parallel()
 	l, ctx := newAdmissionLab(t), t.Context()
 	c := l.as["owner"]
-	limit(entropy.TenantPolicy{MaxDisk: 60_000 * entropy.Unit})(l)
+	limit(service.TenantPolicy{MaxDisk: 60_000 * entropy.Unit})(l)
 	l.add("owner", entropy.Submission{ID: "a", Array: &entropy.ArraySpec{Last: 9}, Spec: entropy.JobSpec{Command: []string{"true"}}})
 	for _, letter := range []string{"a", "b", "b", "c"} {
 		_, err := c.Edit(ctx, "a", editTo(entropy.JobSpec{Command: []string{strings.Repeat(letter, 3000)}}))
@@ -75,11 +77,11 @@ func TestFetchAfterProjectEdit(t *testing.T) {
 	m, ctx, old, fixed := newModel(t, 1, t.TempDir(), t.TempDir()), t.Context(), t.TempDir(), t.TempDir()
 	service := m.control.Service()
 	a := m.startJob("j", entropy.JobSpec{Project: m.uploadCode(old, "old")})
-	_, err := service.(entropy.Editor).Edit(ctx, "j", editTo(entropy.JobSpec{Project: m.uploadCode(fixed, "fixed")}))
+	_, err := service.(jobs.Editor).Edit(ctx, "j", editTo(entropy.JobSpec{Project: m.uploadCode(fixed, "fixed")}))
 	m.must(err)
-	m.deliverChangesOf(a, entropy.OutcomeStopped, entropy.ReasonEvacuate)
-	c := entropy.Completion{JobID: "j", AssignmentID: m.startAttempt("j").AssignmentID, Outcome: entropy.OutcomeSucceeded}
-	_, err = m.worker.Complete(ctx, entropy.CompleteRequest{Incarnation: m.incarnation, Items: []entropy.Completion{c}})
+	m.deliverChangesOf(a, jobs.OutcomeStopped, entropy.ReasonEvacuate)
+	c := jobs.Completion{JobID: "j", AssignmentID: m.startAttempt("j").AssignmentID, Outcome: jobs.OutcomeSucceeded}
+	_, err = m.worker.Complete(ctx, jobs.CompleteRequest{Incarnation: m.incarnation, Items: []jobs.Completion{c}})
 	m.must(err)
 	for _, dir := range []string{old, fixed} {
 		_, notes, err := project.Fetch(ctx, service, "j", dir)

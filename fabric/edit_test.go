@@ -6,6 +6,9 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -28,7 +31,7 @@ func TestEditAdmission(t *testing.T) {
 	}
 	l.ok(l.as["owner"].Edit(ctx, "mine", editTo(entropy.JobSpec{}, "env.KEY")))
 	l.add("owner", sub) // still a repeat
-	limit(entropy.TenantPolicy{MaxPriority: new(1), MaxDisk: entropy.Unit})(l)
+	limit(service.TenantPolicy{MaxPriority: new(1), MaxDisk: entropy.Unit})(l)
 	for message, r := range map[string]entropy.EditRequest{
 		`"tenant"`:              editTo(entropy.JobSpec{Tenant: "red"}),
 		`"after"`:               editTo(entropy.JobSpec{}, "after"),
@@ -71,8 +74,8 @@ func TestEditLargeArray(t *testing.T) {
 	again, err := c.Retry(ctx, "big.3", entropy.Operation{})
 	l.must(err)
 	// Over HTTP, a slow machine could exceed the server's write timeout.
-	asAdmin := entropy.WithPrincipal(ctx, entropy.Principal{Role: entropy.RoleAdmin, Name: "admin"})
-	r, err := l.control.Service().(entropy.Editor).Edit(asAdmin, "big", editTo(entropy.JobSpec{Command: []string{"new", "{}"}}))
+	asAdmin := core.WithPrincipal(ctx, core.Principal{Role: core.RoleAdmin, Name: "admin"})
+	r, err := l.control.Service().(jobs.Editor).Edit(asAdmin, "big", editTo(entropy.JobSpec{Command: []string{"new", "{}"}}))
 	if err != nil || r.Changed != 20_000 {
 		t.Errorf("%d jobs changed: %v", r.Changed, err)
 	}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -33,12 +35,12 @@ func TestNoFalseLoss(t *testing.T) {
 	for i := range 3 {
 		workers = append(workers, l.worker(fmt.Sprintf("w%d", i), 1))
 	}
-	var jobs []entropy.JobID
+	var ids []entropy.JobID
 	for _, w := range workers {
-		eventually(t, 30*time.Second, func() bool { return l.member(w.name, entropy.MemberAlive) }, func() string { return w.name + " is no member" })
+		eventually(t, 30*time.Second, func() bool { return l.member(w.name, auth.MemberAlive) }, func() string { return w.name + " is no member" })
 		id := l.submit(l.client(), entropy.JobSpec{Command: []string{"sleep", "3600"}, Require: map[string]string{"host": w.name}})
 		l.untilState(l.client(), id, entropy.Running)
-		jobs = append(jobs, id)
+		ids = append(ids, id)
 	}
 	start := l.newest()
 	burning := l.start("burn")
@@ -51,18 +53,18 @@ func TestNoFalseLoss(t *testing.T) {
 			busy = false
 		case <-tick.C:
 			for _, w := range workers {
-				if l.member(w.name, entropy.MemberFailed) {
+				if l.member(w.name, auth.MemberFailed) {
 					flaps++
 				}
 			}
 		}
 	}
 	burning.Kill()
-	page, err := l.client().Events(context.Background(), entropy.EventFilter{After: start, Type: string(entropy.WorkerWentLost)})
+	page, err := l.client().Events(context.Background(), entropy.EventFilter{After: start, Type: string(jobs.WorkerWentLost)})
 	if err != nil || len(page.Events) > 0 {
 		t.Errorf("%d workers were lost: %+v %v", len(page.Events), page.Events, err)
 	}
-	for _, id := range jobs {
+	for _, id := range ids {
 		if j, err := l.client().Job(context.Background(), id); err != nil || j.State != entropy.Running || j.Attempt != 1 {
 			t.Errorf("job %+v, %v", j, err)
 		}
@@ -94,16 +96,16 @@ func TestLongCuts(t *testing.T) {
 	h.host("ctl", "br0 10.77.0.1/24")
 	h.control()
 	names := []string{"w1", "w2", "w3"}
-	jobs := map[string]entropy.JobID{}
+	ids := map[string]entropy.JobID{}
 	for i, name := range names {
 		h.host(name, fmt.Sprintf("br0 10.77.0.1%d/24", i))
 		h.workerOn(name)
 	}
 	for _, name := range names {
 		h.await(30*time.Second, name+" is not there", func() bool { return h.seen(name) })
-		jobs[name] = h.submit(h.client(), entropy.JobSpec{Command: []string{"sleep", fmt.Sprintf("%.0f", cutFor.Seconds()/2)},
+		ids[name] = h.submit(h.client(), entropy.JobSpec{Command: []string{"sleep", fmt.Sprintf("%.0f", cutFor.Seconds()/2)},
 			Require: map[string]string{"host": name}})
-		h.await(30*time.Second, "the job does not run", func() bool { return h.job(jobs[name]).State == entropy.Running })
+		h.await(30*time.Second, "the job does not run", func() bool { return h.job(ids[name]).State == entropy.Running })
 	}
 	var cuts sync.WaitGroup
 	over := make(chan struct{})
@@ -111,7 +113,7 @@ func TestLongCuts(t *testing.T) {
 	h.all["w1"].Cut()
 	h.all["w2"].Drop(`iifname "eth0"`)
 	for _, name := range names[:2] {
-		took := h.await(40*time.Second, name+" is not lost", func() bool { return h.state(name) == entropy.WorkerLost })
+		took := h.await(40*time.Second, name+" is not lost", func() bool { return h.state(name) == jobs.WorkerLost })
 		t.Logf("%s: LOST after %s", name, took)
 	}
 	await.Elapse(*cutFor)
@@ -121,8 +123,8 @@ func TestLongCuts(t *testing.T) {
 	h.all["w2"].Heal()
 	for _, name := range names {
 		back := h.await(time.Minute, name+" is not back", func() bool { return h.seen(name) })
-		result := h.await(time.Minute, "its result did not arrive", func() bool { return h.job(jobs[name]).State == entropy.Succeeded })
-		t.Logf("%s: member again after %s, its result there %s later, of attempt %d", name, back, result, h.job(jobs[name]).Attempt)
+		result := h.await(time.Minute, "its result did not arrive", func() bool { return h.job(ids[name]).State == entropy.Succeeded })
+		t.Logf("%s: member again after %s, its result there %s later, of attempt %d", name, back, result, h.job(ids[name]).Attempt)
 	}
 }
 

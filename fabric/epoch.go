@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
@@ -40,7 +41,7 @@ func (c *Control) position() entropy.Position { return journalPort{c.journal}.Po
 // restore or promotion has moved the journal to a later generation.
 func Superseding(dir string, r *journal.Reader) (entropy.Position, error) {
 	theirs, err := readSuperseded(dir)
-	if err != nil || r.Contains(theirs) || entropy.Generation(theirs.Epoch) < entropy.Generation(r.Epoch()) {
+	if err != nil || r.Contains(theirs) || core.Generation(theirs.Epoch) < core.Generation(r.Epoch()) {
 		return entropy.Position{}, err
 	}
 	return theirs, nil
@@ -76,7 +77,7 @@ func readSuperseded(dir string) (pos entropy.Position, err error) {
 		return pos, fmt.Errorf("read by which control plane this one was superseded: %w", err)
 	}
 	text := strings.TrimSpace(string(b))
-	if pos, err = entropy.ParsePosition(text); err != nil {
+	if pos, err = core.ParsePosition(text); err != nil {
 		pos.Epoch, err = strconv.ParseUint(text, 10, 64)
 	}
 	if err != nil {

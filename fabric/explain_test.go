@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
@@ -14,7 +16,7 @@ import (
 func TestMisspelledCommandIsExplained(t *testing.T) {
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
-	ctx := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
+	ctx := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "test"})
 	r, err := c.Service().RequestAction(ctx, entropy.ActionRequest{Envelope: json.RawMessage(`{"id":"x1","event_type":"action.requested","attrs":{"command":"restrat_job"}}`)})
 	if err != nil {
 		t.Fatal(err)
@@ -24,7 +26,7 @@ func TestMisspelledCommandIsExplained(t *testing.T) {
 		x, err = c.Service().ExplainAction(ctx, r.Action.ID)
 		return err != nil || len(x.Causes) > 0
 	})
-	if err != nil || x.Causes[0].Code != entropy.HurdleNoExecutor || !strings.Contains(x.Summary, "did you mean restart_job?") {
+	if err != nil || x.Causes[0].Code != actions.HurdleNoExecutor || !strings.Contains(x.Summary, "did you mean restart_job?") {
 		t.Errorf("%+v %v", x, err)
 	}
 }

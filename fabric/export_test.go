@@ -11,6 +11,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/retention"
 	"github.com/entropy-fabric/entropy/persistence/artifact"
 	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
@@ -63,16 +65,16 @@ func NoteClaims(ctx context.Context, c *Control) error { return c.orders.RecordC
 func PruneLedger(ctx context.Context, c *Control) { c.analysis.PruneLedger(ctx, time.Now()) }
 
 // PruneAt applies the retention policy as of the given time.
-func PruneAt(ctx context.Context, c *Control, now time.Time, dry bool) (entropy.PruneReport, error) {
+func PruneAt(ctx context.Context, c *Control, now time.Time, dry bool) (service.PruneReport, error) {
 	return c.retention.PruneAt(ctx, now, dry)
 }
 
 // PruneAtWithGate is like [PruneAt]. If any job has expired, it calls gate between the selection and the first removal.
 // It uses a keeper of its own, because the running one's dependencies cannot be replaced.
-func PruneAtWithGate(ctx context.Context, c *Control, now time.Time, gate func()) (entropy.PruneReport, error) {
+func PruneAtWithGate(ctx context.Context, c *Control, now time.Time, gate func()) (service.PruneReport, error) {
 	k, err := retention.Open(ctx, retention.Config{Dir: c.cfg.DataDir, Journal: c.journal, File: JournalFile, Store: c.store, Logger: c.cfg.Logger})
 	if err != nil {
-		return entropy.PruneReport{}, err
+		return service.PruneReport{}, err
 	}
 	k.Connect(c.system, c.analysis, func() []outbox.Stats {
 		defer gate()
@@ -88,7 +90,7 @@ func LeapOf(c *Control, d time.Duration) string {
 }
 
 // WorkerService returns the workers' API for in-process use.
-func WorkerService(c *Control) entropy.WorkerService { return c.system }
+func WorkerService(c *Control) service.WorkerService { return c.system }
 
 // Held returns why the clock is not trusted, or "" if it is. While it is not trusted, nothing is pruned by age.
 func Held(c *Control) string { return c.retention.ClockDoubt() }
@@ -110,10 +112,10 @@ func EmptyTrashAt(ctx context.Context, c *Control, now time.Time) error {
 }
 
 // DiskOf returns the service that measures and frees tenants' disk space, for in-process use.
-func DiskOf(c *Control) entropy.DiskService { return c.system }
+func DiskOf(c *Control) service.DiskService { return c.system }
 
 // ResumerOf returns the service that resumes uploads.
-func ResumerOf(c *Control) entropy.BlobResumer { return c.system }
+func ResumerOf(c *Control) jobs.BlobResumer { return c.system }
 
 // JobToken returns the token of an actor's attempt.
 func JobToken(c *Control, held entropy.Held) (string, error) { return c.tokens.JobToken(held) }

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/cluster/bus/bustest"
 	"github.com/entropy-fabric/entropy/cluster/executor"
@@ -30,12 +32,12 @@ type outside struct {
 
 	mu      sync.Mutex
 	hold    chan struct{} // closed to release the blocked handlers
-	effects map[entropy.AttemptID]int
+	effects map[actions.AttemptID]int
 }
 
 // newOutside starts the NATS servers, a control plane and an executor. The latter two connect over TLS, each with its own nkey.
 func newOutside(t *testing.T) *outside {
-	o := &outside{t: t, karma: bustest.WithPassword("karma", bus.RoleProducer), hold: make(chan struct{}), began: make(chan string, 1000), effects: map[entropy.AttemptID]int{}}
+	o := &outside{t: t, karma: bustest.WithPassword("karma", bus.RoleProducer), hold: make(chan struct{}), began: make(chan string, 1000), effects: map[actions.AttemptID]int{}}
 	control, ops := bustest.WithNkey(t, "control", bus.RoleControl), bustest.WithNkey(t, "ops-1", bus.RoleExecutor, "work")
 	o.cluster = bustest.Start(t, control, ops, o.karma)
 	seed := filepath.Join(t.TempDir(), "control.nk")
@@ -108,17 +110,17 @@ func (o *outside) ended(n int) {
 		clear(outcomes)
 		good := 0
 		for _, e := range journaled(o.t, o.c) {
-			if e.Type == entropy.ActionSucceededType || e.Type == entropy.ActionFailedType || e.Type == entropy.ActionCanceledType {
+			if e.Type == actions.ActionSucceededType || e.Type == actions.ActionFailedType || e.Type == actions.ActionCanceledType {
 				outcomes[e.EntityID] = append(outcomes[e.EntityID], e.Type)
 			}
-			if e.Type == entropy.ActionSucceededType {
+			if e.Type == actions.ActionSucceededType {
 				good++
 			}
 		}
 		return good >= n
 	}, func() string { return fmt.Sprintf("%d of %d have ended", len(outcomes), n) })
 	for id, all := range outcomes {
-		if !slices.Equal(all, []string{entropy.ActionSucceededType}) {
+		if !slices.Equal(all, []string{actions.ActionSucceededType}) {
 			o.t.Errorf("%s has the outcomes %v", id, all)
 		}
 	}
@@ -144,7 +146,7 @@ func TestExternalClusterEndToEnd(t *testing.T) {
 	t.Parallel()
 	o := newOutside(t)
 	runWorker(t, o.c)
-	ctx := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
+	ctx := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "test"})
 	if r, err := o.c.Service().Submit(ctx, []entropy.Submission{{ID: "abc123", Spec: entropy.JobSpec{Command: []string{"sleep", "600"}}}}); err != nil || r[0].Error != nil {
 		t.Fatal(err, r)
 	}

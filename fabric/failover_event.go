@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 )
 
@@ -17,7 +19,7 @@ import (
 const failoversFile = "failovers.json"
 
 type notedFailover struct {
-	entropy.FailoverAttrs
+	service.FailoverAttrs
 	ID string `json:"id"`
 }
 
@@ -30,7 +32,7 @@ func noteFailover(dir, from, cause string) error {
 	}
 	if len(all) == 0 || all[len(all)-1].From != from {
 		host, _ := os.Hostname() // only for display
-		all = append(all, notedFailover{entropy.FailoverAttrs{From: from, To: host, Cause: cause}, entropy.NewID()})
+		all = append(all, notedFailover{service.FailoverAttrs{From: from, To: host, Cause: cause}, entropy.NewID()})
 	}
 	return noteForStart(dir, failoversFile, all)
 }
@@ -56,7 +58,7 @@ func (c *Control) recordFailovers(ctx context.Context) error {
 
 // recordFailover appends the event of a failover, unless the journal has it.
 func (c *Control) recordFailover(ctx context.Context, f notedFailover) error {
-	entity := entropy.Entity(entropy.KindFailover, f.ID)
+	entity := core.Entity(service.KindFailover, f.ID)
 	if _, err := c.journal.Document(ctx, entity); entropy.ErrorCode(err) != entropy.CodeNotFound {
 		return err
 	}
@@ -64,12 +66,12 @@ func (c *Control) recordFailover(ctx context.Context, f notedFailover) error {
 	if err != nil {
 		return fmt.Errorf("encode the failover: %w", err)
 	}
-	e := entropy.Event{ID: f.ID, TS: time.Now().UTC().Truncate(time.Millisecond), Type: entropy.FailoverCompleted, EntityID: entity,
+	e := entropy.Event{ID: f.ID, TS: time.Now().UTC().Truncate(time.Millisecond), Type: service.FailoverCompleted, EntityID: entity,
 		Source: entropy.Source{System: "entropy"}, Attrs: attrs, Schema: 1}
-	state := entropy.NewDocument(entity)
+	state := service.NewDocument(entity)
 	if err := state.Apply(e); err != nil {
 		return err
 	}
-	_, err = c.journal.Append(ctx, entropy.Change{Entity: entity, Events: []entropy.Event{e}, State: state})
+	_, err = c.journal.Append(ctx, core.Change{Entity: entity, Events: []entropy.Event{e}, State: state})
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 )
 
@@ -25,7 +26,7 @@ func TestAFailoverIsRecordedOnce(t *testing.T) {
 		l.stop()
 		l.must(nil, os.WriteFile(file, noted, 0o600))
 		l.c, l.stop = runBusControl(t, l.cfg)
-		page, err := l.c.Service().Events(t.Context(), entropy.EventFilter{Type: entropy.FailoverCompleted})
+		page, err := l.c.Service().Events(t.Context(), entropy.EventFilter{Type: service.FailoverCompleted})
 		if err != nil || len(page.Events) != failovers {
 			t.Fatalf("%d failovers have the events %v, %v", failovers, page.Events, err)
 		}

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/failover/replica"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -51,7 +53,7 @@ func (c *Control) strandedWorkers(ctx context.Context) string {
 	names := make(map[string][]string) // worker names, by the reason why they might not reconnect
 	for i := range workers {
 		w := &workers[i]
-		if why := c.server.FailoverObstacle(w); why != "" && w.State == entropy.WorkerAlive {
+		if why := c.server.FailoverObstacle(w); why != "" && w.State == jobs.WorkerAlive {
 			names[why] = append(names[why], string(w.ID))
 		}
 	}
@@ -64,7 +66,7 @@ func (c *Control) strandedWorkers(ctx context.Context) string {
 
 // keptAlarms returns an alarm for each saved copy of a data directory, on this host or the standby's. A host saves such
 // a copy when it has data that the serving control plane lacks. The alarm lasts until an operator removes the copy.
-func (c *Control) keptAlarms() (all []entropy.Alarm) {
+func (c *Control) keptAlarms() (all []service.Alarm) {
 	theirs := c.follower.kept()
 	if c.cfg.pair != nil {
 		theirs = slices.Concat(theirs, c.cfg.pair.plane.Kept())

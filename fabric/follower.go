@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/internal/failover/replica"
 )
@@ -65,7 +66,7 @@ func (f *follower) kept() []string {
 }
 
 // report records that the standby has stored what it was sent.
-func (f *follower) report(r entropy.StandbyReport) {
+func (f *follower) report(r core.StandbyReport) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if r.Host = r.Host[:min(len(r.Host), 255)]; r.Host != f.host {
@@ -74,7 +75,7 @@ func (f *follower) report(r entropy.StandbyReport) {
 	f.host, f.seen = r.Host, time.Now().UTC()
 }
 
-func (f *follower) save(r entropy.StandbyReport) {
+func (f *follower) save(r core.StandbyReport) {
 	if err := note.Write(f.dir, followerFile, r); err != nil {
 		f.log.Warn("cannot record the standby; after a restart it would not be missed", "error", err)
 	}
@@ -84,21 +85,21 @@ func (f *follower) save(r entropy.StandbyReport) {
 func (f *follower) count(n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if known, _ := note.Read[entropy.StandbyReport](f.dir, followerFile); known == nil { // treat a damaged file as missing
-		f.save(entropy.StandbyReport{})
+	if known, _ := note.Read[core.StandbyReport](f.dir, followerFile); known == nil { // treat a damaged file as missing
+		f.save(core.StandbyReport{})
 	}
 	f.streams += n
 }
 
 // status reports whether the standby could take over. It returns nil if there is no standby.
-func (f *follower) status() *entropy.FailoverStatus {
-	known, _ := note.Read[entropy.StandbyReport](f.dir, followerFile) // treat a damaged file as missing
+func (f *follower) status() *core.FailoverStatus {
+	known, _ := note.Read[core.StandbyReport](f.dir, followerFile) // treat a damaged file as missing
 	if known == nil {
 		return nil
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	s, standby := &entropy.FailoverStatus{Standby: known.Host}, "the standby"
+	s, standby := &core.FailoverStatus{Standby: known.Host}, "the standby"
 	if known.Host != "" {
 		standby += " on " + known.Host
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -48,7 +49,7 @@ func TestPruneOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	disk, fill := smallDisk(t)
 	m := newModel(t, 1, filepath.Join(disk, "data"), "")
-	m.putRule(entropy.RetentionRule{})
+	m.putRule(service.RetentionRule{})
 	for range 10 {
 		m.submit()
 	}
@@ -61,7 +62,7 @@ func TestPruneOnAFullDisk(t *testing.T) {
 	fill(0)
 	m.start()
 	fill(0)
-	m.putRule(entropy.RetentionRule{Jobs: entropy.Duration(10 * oneDay)})
+	m.putRule(service.RetentionRule{Jobs: entropy.Duration(10 * oneDay)})
 	fill(0)
 	m.expire(20 * oneDay)
 	await.Until(t, "all jobs are pruned", func() bool { // a prune keeps the events that the bus or the ledger still lacks

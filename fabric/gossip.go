@@ -13,6 +13,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
@@ -90,20 +93,20 @@ func (c *Control) openGossip() (err error) {
 
 // tellGossip sets the gossip settings that workers receive when they register.
 func (c *Control) tellGossip(m *cluster.Membership, profile cluster.Profile) {
-	c.system.SetGossip(entropy.Gossip{Address: m.Address(), Others: m.Others(), Profile: string(profile)})
+	c.system.SetGossip(core.Gossip{Address: m.Address(), Others: m.Others(), Profile: string(profile)})
 }
 
 // onMember forwards a gossip event about a worker to the actors.
 func (c *Control) onMember(e cluster.Event) {
 	if e.Member.Role == "worker" {
-		c.system.Witness(entropy.WorkerID(e.Member.Name), e.State == entropy.MemberFailed)
+		c.system.Witness(entropy.WorkerID(e.Member.Name), e.State == auth.MemberFailed)
 	}
 }
 
 // Members returns the gossip members, or an empty list if gossip is off.
-func (c *Control) Members() []entropy.Member {
+func (c *Control) Members() []auth.Member {
 	if c.members == nil {
-		return []entropy.Member{}
+		return []auth.Member{}
 	}
 	return c.members.Members()
 }
@@ -114,18 +117,18 @@ type workerGossip struct {
 	cfg  WorkerConfig
 	id   string        // node ID
 	host func() string // returns the control plane's current host
-	seed atomic.Pointer[entropy.Gossip]
+	seed atomic.Pointer[core.Gossip]
 
 	mu           sync.Mutex
-	registration entropy.Registration // the latest registration; reply is its response
-	reply        entropy.Registered
+	registration jobs.Registration // the latest registration; reply is its response
+	reply        jobs.Registered
 	members      *cluster.Membership
 	profile      cluster.Profile
 	closed       bool
 }
 
 // registered joins gossip with the settings in a registration reply.
-func (w *workerGossip) registered(r entropy.Registration, reply entropy.Registered) {
+func (w *workerGossip) registered(r jobs.Registration, reply jobs.Registered) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.registration, w.reply = r, reply
@@ -134,7 +137,7 @@ func (w *workerGossip) registered(r entropy.Registration, reply entropy.Register
 
 // onHeartbeat rejoins gossip if the settings in a heartbeat reply have changed. A restarted control plane may use a
 // different port, and a worker that it already knows does not register again.
-func (w *workerGossip) onHeartbeat(g *entropy.Gossip) {
+func (w *workerGossip) onHeartbeat(g *core.Gossip) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.reply.Gossip == nil && g == nil || g != nil && w.reply.Gossip != nil && g.Equal(w.reply.Gossip) {
@@ -145,7 +148,7 @@ func (w *workerGossip) onHeartbeat(g *entropy.Gossip) {
 }
 
 // join joins gossip with the control plane's settings. The caller holds the lock.
-func (w *workerGossip) join(g *entropy.Gossip) {
+func (w *workerGossip) join(g *core.Gossip) {
 	if g == nil || w.cfg.Gossip.Off || w.closed {
 		return
 	}

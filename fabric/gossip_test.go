@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -22,12 +24,12 @@ var (
 )
 
 // member reports whether the control plane sees the named worker as a gossip member in state s.
-func (l *lab) member(name string, s entropy.MemberState) bool {
+func (l *lab) member(name string, s auth.MemberState) bool {
 	all, err := l.client().Members(context.Background())
-	return err == nil && slices.ContainsFunc(all.Members, func(m entropy.Member) bool { return m.Name == name && m.State == s })
+	return err == nil && slices.ContainsFunc(all.Members, func(m auth.Member) bool { return m.Name == name && m.State == s })
 }
 
-func (l *lab) workerState(name string) entropy.WorkerState {
+func (l *lab) workerState(name string) jobs.WorkerState {
 	all, err := l.client().Workers(context.Background())
 	if err != nil {
 		return ""
@@ -50,12 +52,12 @@ func TestFullWorkerFollowsGossip(t *testing.T) {
 	id := l.submit(l.client(), entropy.JobSpec{Command: []string{"sleep", "3600"}})
 	eventually(t, 20*time.Second, func() bool {
 		j, err := l.client().Job(context.Background(), id)
-		return err == nil && j.State == entropy.Running && l.member("full", entropy.MemberAlive)
+		return err == nil && j.State == entropy.Running && l.member("full", auth.MemberAlive)
 	}, func() string { return "the worker does not run the job as a member" })
 	l.ctl.Kill()
 	l.env = append(l.env, "GOSSIP="+testenv.FreeAddress(t))
 	l.startControl()
-	eventually(t, 20*time.Second, func() bool { return l.member("full", entropy.MemberAlive) }, func() string { return "the worker is no member any more" })
+	eventually(t, 20*time.Second, func() bool { return l.member("full", auth.MemberAlive) }, func() string { return "the worker is no member any more" })
 	l.cancel(id)
 }
 
@@ -122,10 +124,10 @@ func (l *lab) witness(spare *labWorker, i int) detection {
 	victim := l.worker(fmt.Sprintf("victim-%d", i), 1)
 	id := entropy.JobID(fmt.Sprintf("job-%d", i))
 	eventually(l.t, 40*time.Second, func() bool {
-		return l.member(victim.name, entropy.MemberAlive) && l.member(spare.name, entropy.MemberAlive)
+		return l.member(victim.name, auth.MemberAlive) && l.member(spare.name, auth.MemberAlive)
 	}, func() string { return "the workers are not members" })
 	spec := entropy.JobSpec{Command: []string{"sleep", "60"}, Retry: entropy.RetryPolicy{Backoff: entropy.Duration(time.Millisecond)}}
-	l.drain("spare", entropy.WorkerDrain)
+	l.drain("spare", jobs.WorkerDrain)
 	if r, err := l.client().Submit(context.Background(), []entropy.Submission{{ID: id, Spec: spec}}); err != nil || r[0].Error != nil {
 		l.t.Fatal(err, r)
 	}
@@ -137,10 +139,10 @@ func (l *lab) witness(spare *labWorker, i int) detection {
 		j, err := l.client().Explain(context.Background(), id)
 		return fmt.Sprintf("the job does not run: %+v %v", j, err)
 	})
-	l.drain("spare", entropy.WorkerResume)
+	l.drain("spare", jobs.WorkerResume)
 	at := time.Now()
 	victim.killAll()
-	eventually(l.t, early, func() bool { return l.workerState(victim.name) == entropy.WorkerLost }, func() string {
+	eventually(l.t, early, func() bool { return l.workerState(victim.name) == jobs.WorkerLost }, func() string {
 		m, _ := l.client().Members(context.Background())
 		return fmt.Sprintf("not lost before its lease ends: %+v", m)
 	})

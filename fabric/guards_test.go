@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -144,7 +145,7 @@ func TestSignedWorkerAfterRestart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = dialTo(t, c.URL(), entropy.ClientConfig{WorkerKey: key}).Heartbeat(t.Context(), entropy.Heartbeat{Incarnation: 1 << 40, Seq: 1})
+		_, err = dialWorker(t, c.URL(), "", key).Heartbeat(t.Context(), jobs.Heartbeat{Incarnation: 1 << 40, Seq: 1})
 		if refused := entropy.ErrorCode(err) == entropy.CodeUnauthorized; refused != (signed == "") {
 			t.Errorf("--signed-workers %q: the key alone: %v", signed, err)
 		}

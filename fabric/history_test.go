@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
@@ -20,10 +21,10 @@ import (
 )
 
 // timedRun returns an external event with a duration.
-func timedRun(id, entity string, at time.Time, took time.Duration) entropy.Observation {
+func timedRun(id, entity string, at time.Time, took time.Duration) analysis.Observation {
 	e := entropy.Event{ID: id, TS: at, Type: "run.done", EntityID: entity, Source: entropy.Source{System: "cron"}, Attrs: fmt.Appendf(nil, `{"latency_ms":%d}`, took.Milliseconds())}
 	body := fmt.Appendf(nil, `{"id":%q,"ts":%q,"event_type":"run.done","entity_id":%q,"source":{"system":"cron"},"attrs":%s}`, id, at.UTC().Format(time.RFC3339Nano), entity, e.Attrs)
-	return entropy.Observation{Event: e, Body: body, Origin: "http:test"}
+	return analysis.Observation{Event: e, Body: body, Origin: "http:test"}
 }
 
 // awaitAnalyzer waits until the analyzer is live and its status satisfies ok.
@@ -45,14 +46,14 @@ func TestHistoryInClickHouseAlone(t *testing.T) {
 	now := time.Now()
 	run := func(monthsAgo int, took time.Duration) {
 		at := now.Add(-time.Duration(monthsAgo) * 30 * 24 * time.Hour)
-		if _, _, err := fabric.LedgerOf(c).Record(t.Context(), at, []entropy.Observation{timedRun(fmt.Sprint("run", monthsAgo), "job:payroll", at, took)}, nil); err != nil {
+		if _, _, err := fabric.LedgerOf(c).Record(t.Context(), at, []analysis.Observation{timedRun(fmt.Sprint("run", monthsAgo), "job:payroll", at, took)}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for month := 12; month > 0; month-- {
 		run(month, 10*time.Minute+time.Duration(month*7%5)*10*time.Second)
 	}
-	if _, err := c.Entropy().(entropy.MuteService).Mute(t.Context(), entropy.EntropyMute{Entity: "other:", From: now, Until: now.Add(time.Hour)}); err != nil {
+	if _, err := c.Entropy().(analysis.MuteService).Mute(t.Context(), analysis.EntropyMute{Entity: "other:", From: now, Until: now.Add(time.Hour)}); err != nil {
 		t.Fatal(err)
 	}
 	await.Until(t, "ClickHouse has everything", func() bool { s, _ := c.ClickHouse(); return s.Met && s.Behind == 0 })
@@ -66,7 +67,7 @@ func TestHistoryInClickHouseAlone(t *testing.T) {
 
 	c, _ = startControl(t, cfg)
 	awaitAnalyzer(t, c, func(st *entropy.EntropyStatus) bool { return st.History == "clickhouse" })
-	if mutes, err := c.Entropy().(entropy.MuteService).Mutes(t.Context()); err != nil || len(mutes) != 1 {
+	if mutes, err := c.Entropy().(analysis.MuteService).Mutes(t.Context()); err != nil || len(mutes) != 1 {
 		t.Errorf("mutes %+v: %v", mutes, err)
 	}
 	run(0, 50*time.Minute)
@@ -99,7 +100,7 @@ func BenchmarkAnalyzerStart(b *testing.B) {
 	}
 	const span = 23 * 24 * time.Hour
 	begin := time.Now().Add(-span)
-	var batch []entropy.Observation
+	var batch []analysis.Observation
 	for i := range *startEvents {
 		at := begin.Add(span / time.Duration(*startEvents) * time.Duration(i))
 		batch = append(batch, timedRun(fmt.Sprintf("e%09d", i), fmt.Sprint("service:", i%50), at, time.Duration(200+i*7919%101)*time.Millisecond))

@@ -21,7 +21,7 @@ func importBatch(t *testing.T, c *fabric.Control, replaces int64, items []json.R
 	m, err := service.BeginImport(t.Context(), analysis.ImportSpec{Replaces: replaces})
 	for some := range slices.Chunk(items, entropy.MaxIngest) {
 		if err == nil {
-			_, err = c.Ingest().IngestFile(t.Context(), entropy.IngestRequest{Items: some, Import: m.ID})
+			_, err = c.Ingest().IngestFile(t.Context(), analysis.IngestRequest{Items: some, Import: m.ID})
 		}
 	}
 	if err == nil {

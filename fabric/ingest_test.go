@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -39,7 +40,7 @@ func TestIngestIsKilled(t *testing.T) {
 				calls.Add(1)
 				mu.Lock()
 				for _, r := range results {
-					if r.Status != entropy.IngestAccepted && r.Status != entropy.IngestDuplicate {
+					if r.Status != entropy.IngestAccepted && r.Status != analysis.IngestDuplicate {
 						t.Errorf("%+v", r)
 					}
 					acked[r.ID] = true

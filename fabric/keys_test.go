@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
@@ -38,7 +41,7 @@ func (l *lab) joinGossip(k identity.Keyring) error {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	i := slices.IndexFunc(all.Members, func(m entropy.Member) bool { return m.Self })
+	i := slices.IndexFunc(all.Members, func(m auth.Member) bool { return m.Self })
 	m, err := cluster.Open(cluster.Config{Node: cluster.Node{ID: "guest", Name: "guest", Role: "guest"}, ClusterID: status.ClusterID, Keys: k.Derive("gossip"),
 		Profile: cluster.Fast, Listen: "127.0.0.1:0"})
 	if err != nil {
@@ -57,7 +60,7 @@ func TestKeyRotation(t *testing.T) {
 	l := newLab(t, 15*time.Second, "PROFILE=fast")
 	stay, away := l.worker("stay", 1), l.worker("away", 1)
 	alive := func(name string) func() bool {
-		return func() bool { return l.member(name, entropy.MemberAlive) && l.workerState(name) == entropy.WorkerAlive }
+		return func() bool { return l.member(name, auth.MemberAlive) && l.workerState(name) == jobs.WorkerAlive }
 	}
 	eventually(t, 20*time.Second, alive("stay"), func() string { return "stay is no member" })
 	eventually(t, 20*time.Second, alive("away"), func() string { return "away is no member" })
@@ -66,10 +69,10 @@ func TestKeyRotation(t *testing.T) {
 		t.Fatalf("with the key of the moment: %v", err)
 	}
 	away.killAll()
-	eventually(t, 20*time.Second, func() bool { return l.workerState("away") == entropy.WorkerLost }, func() string { return "away is not lost" })
+	eventually(t, 20*time.Second, func() bool { return l.workerState("away") == jobs.WorkerLost }, func() string { return "away is not lost" })
 
 	start, err := l.client().RotateKey(t.Context())
-	if err != nil || start.Stage != entropy.KeysInstalled || start.StartedBy == "" || start.Until == nil {
+	if err != nil || start.Stage != auth.KeysInstalled || start.StartedBy == "" || start.Until == nil {
 		t.Fatalf("%+v %v", start, err)
 	}
 	again, err := l.client().RotateKey(t.Context())
@@ -77,14 +80,14 @@ func TestKeyRotation(t *testing.T) {
 		t.Errorf("while one is under way: %+v %v", again, err)
 	}
 	l.ctl.Kill()
-	if k := ringOf(t, l.path("control")); k.Stage() == entropy.KeysSettled && k.Version == old.Version {
+	if k := ringOf(t, l.path("control")); k.Stage() == auth.KeysSettled && k.Version == old.Version {
 		t.Error("a step was told before it was on disk")
 	}
 	l.startControl()
-	var end entropy.KeyRotation
+	var end auth.KeyRotation
 	eventually(t, 50*time.Second, func() bool {
 		end, err = l.client().KeyRotation(t.Context())
-		return err == nil && end.Stage == entropy.KeysSettled
+		return err == nil && end.Stage == auth.KeysSettled
 	}, func() string { return "the rotation does not end" })
 	fresh := ringOf(t, l.path("control"))
 	if end.Version != old.Version+3 || len(end.Behind) > 0 || len(fresh.Keys) != 1 || slices.Equal(fresh.Keys[0], old.Keys[0]) {
@@ -104,12 +107,12 @@ func TestKeyRotation(t *testing.T) {
 		func() string { return "the workers do not hold the fresh key alone" })
 	eventually(t, 20*time.Second, alive("stay"), func() string { return "stay is no member at the end" })
 
-	page, err := l.client().Events(t.Context(), entropy.EventFilter{Entity: entropy.Entity(entropy.KindWorker, "stay"), Type: entropy.WorkerWentLost})
+	page, err := l.client().Events(t.Context(), entropy.EventFilter{Entity: core.Entity(core.KindWorker, "stay"), Type: jobs.WorkerWentLost})
 	if err != nil || len(page.Events) > 0 {
 		t.Errorf("stay was lost: %+v %v", page.Events, err)
 	}
 	page, err = l.client().Events(t.Context(), entropy.EventFilter{Type: "keyring."})
-	if err != nil || len(page.Events) != 2 || page.Events[0].Type != entropy.KeyRotationStarted || page.Events[1].Type != entropy.KeysRotated {
+	if err != nil || len(page.Events) != 2 || page.Events[0].Type != auth.KeyRotationStarted || page.Events[1].Type != auth.KeysRotated {
 		t.Errorf("in the journal: %+v %v", page.Events, err)
 	}
 	l.ctl.Kill()
@@ -126,7 +129,7 @@ func TestLostClusterKey(t *testing.T) {
 	l := newLab(t, 15*time.Second, "PROFILE=fast")
 	w := l.worker("stay", 1)
 	alive := func() bool {
-		return l.member("stay", entropy.MemberAlive) && l.workerState("stay") == entropy.WorkerAlive
+		return l.member("stay", auth.MemberAlive) && l.workerState("stay") == jobs.WorkerAlive
 	}
 	eventually(t, 20*time.Second, alive, func() string { return "it is no member" })
 	old := ringOf(t, l.path("control"))
@@ -136,7 +139,7 @@ func TestLostClusterKey(t *testing.T) {
 	}
 	l.startControl()
 	fresh := ringOf(t, l.path("control"))
-	if slices.Equal(fresh.Keys[0], old.Keys[0]) || fresh.Stage() != entropy.KeysSettled {
+	if slices.Equal(fresh.Keys[0], old.Keys[0]) || fresh.Stage() != auth.KeysSettled {
 		t.Errorf("the new keyring is of version %d", fresh.Version)
 	}
 	eventually(t, 20*time.Second, func() bool { return ringOf(t, w.dir()).Shared() == fresh.Shared() }, func() string { return "the worker does not fetch the new key" })
@@ -149,8 +152,8 @@ func TestKeyRotationGoesOnWithout(t *testing.T) {
 	c, _ := startControl(t, fabric.ControlConfig{})
 	fabric.SetKeyGrace(c, 300*time.Millisecond)
 	key := workerKey(t, "mute")
-	mute := dialTo(t, c.URL(), entropy.ClientConfig{Token: secret(t, c, fabric.WorkerTokenFile), WorkerKey: key})
-	if _, err := mute.Register(t.Context(), entropy.Registration{Nonce: "n", BootID: "b", SpoolID: "s", Slots: 1, KeyHash: identity.Hash(key)}); err != nil {
+	mute := dialWorker(t, c.URL(), secret(t, c, fabric.WorkerTokenFile), key)
+	if _, err := mute.Register(t.Context(), jobs.Registration{Nonce: "n", BootID: "b", SpoolID: "s", Slots: 1, KeyHash: identity.Hash(key)}); err != nil {
 		t.Fatal(err)
 	}
 	admin := adminOf(t, c)
@@ -158,15 +161,15 @@ func TestKeyRotationGoesOnWithout(t *testing.T) {
 	if err != nil || !slices.Equal(first.Waiting, []entropy.WorkerID{"mute"}) || first.Behind == nil {
 		t.Fatalf("%+v %v", first, err)
 	}
-	var end entropy.KeyRotation
+	var end auth.KeyRotation
 	eventually(t, 20*time.Second, func() bool {
 		end, err = admin.KeyRotation(t.Context())
-		return err == nil && end.Stage == entropy.KeysSettled
+		return err == nil && end.Stage == auth.KeysSettled
 	}, func() string { return "the rotation does not end" })
 	if !slices.Equal(end.Behind, []entropy.WorkerID{"mute"}) {
 		t.Errorf("%+v", end)
 	}
-	joined, err := mute.Join(t.Context(), entropy.JoinRequest{})
+	joined, err := mute.Join(t.Context(), auth.JoinRequest{})
 	if err != nil || joined.ClusterKey != c.Keyring().Shared() {
 		t.Errorf("afterwards it is given %q, %v", joined.ClusterKey, err)
 	}
@@ -180,7 +183,7 @@ func TestRevokedWorker(t *testing.T) {
 	l := newLab(t, 3*time.Second, "PROFILE=fast")
 	stay, gone := l.worker("stay", 1), l.worker("gone", 1)
 	for _, name := range []string{"stay", "gone"} {
-		eventually(t, 20*time.Second, func() bool { return l.workerState(name) == entropy.WorkerAlive }, func() string { return name + " does not register" })
+		eventually(t, 20*time.Second, func() bool { return l.workerState(name) == jobs.WorkerAlive }, func() string { return name + " does not register" })
 	}
 	revoked, err := l.client().RevokeWorker(t.Context(), "gone")
 	if err != nil || revoked.WorkerID != "gone" {
@@ -205,15 +208,15 @@ func TestRevokedWorker(t *testing.T) {
 	}
 	refused := func(when string) {
 		t.Helper()
-		for with, conf := range map[string]entropy.ClientConfig{"its key": {WorkerKey: key, SigningKey: signing}, "a token": {WorkerKey: key, SigningKey: signing, Token: token}} {
-			_, err := dialTo(t, l.url, conf).Join(t.Context(), entropy.JoinRequest{})
+		for with, token := range map[string]string{"its key": "", "a token": token} {
+			_, err := dialSigning(t, l.url, token, key, signing).Join(t.Context(), auth.JoinRequest{})
 			if code := entropy.ErrorCode(err); code != entropy.CodeUnauthorized && code != entropy.CodeForbidden || !strings.Contains(err.Error(), "was revoked") {
 				t.Errorf("%s, with %s: %v", when, with, err)
 			}
 		}
 	}
 	refused("at once")
-	eventually(t, 20*time.Second, func() bool { return l.workerState("gone") == entropy.WorkerLost }, func() string { return "it is not lost" })
+	eventually(t, 20*time.Second, func() bool { return l.workerState("gone") == jobs.WorkerLost }, func() string { return "it is not lost" })
 	l.ctl.Kill()
 	l.startControl()
 	refused("after a restart")
@@ -222,7 +225,7 @@ func TestRevokedWorker(t *testing.T) {
 	}
 	eventually(t, 50*time.Second, func() bool {
 		r, err := l.client().KeyRotation(t.Context())
-		return err == nil && r.Stage == entropy.KeysSettled && ringOf(t, stay.dir()).Shared() == ringOf(t, l.path("control")).Shared()
+		return err == nil && r.Stage == auth.KeysSettled && ringOf(t, stay.dir()).Shared() == ringOf(t, l.path("control")).Shared()
 	}, func() string { return "the rotation does not end" })
 	if k := ringOf(t, gone.dir()); k.Version != 1 || l.joinGossip(k) == nil {
 		t.Errorf("it holds keyring %d, with which one may join", k.Version)

@@ -7,7 +7,10 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 )
 
@@ -55,9 +58,9 @@ func (l kindLab) sees(user, text string) bool {
 	return strings.Contains(string(all), text)
 }
 
-func (l kindLab) end(held entropy.Held, c entropy.Completion) {
+func (l kindLab) end(held entropy.Held, c jobs.Completion) {
 	c.JobID, c.AssignmentID, c.SpoolID, c.CompletionSeq = held.JobID, held.AssignmentID, "spool", l.claims
-	l.ok(l.worker.Complete(l.t.Context(), entropy.CompleteRequest{Incarnation: l.incarnation, Items: []entropy.Completion{c}}))
+	l.ok(l.worker.Complete(l.t.Context(), jobs.CompleteRequest{Incarnation: l.incarnation, Items: []jobs.Completion{c}}))
 }
 
 // proves S-1, S-5: users of the tenant may send, and only the owner and admins may change a kind or see its variables.
@@ -94,7 +97,7 @@ func TestKindTakeover(t *testing.T) {
 	l.ok(l.send(l.as["owner"], "ann"))
 	held, old := l.startActor()
 	l.ok(l.root().RevokeToken(ctx, l.tokens["owner"].ID))
-	l.addUser(entropy.TokenSpec{Name: "heir", Level: entropy.RoleUser, Tenant: "blue"})
+	l.addUser(auth.TokenSpec{Name: "heir", Level: core.RoleUser, Tenant: "blue"})
 	if _, err := l.send(l.as["heir"], "ben"); entropy.ErrorCode(err) != entropy.CodeForbidden {
 		t.Errorf("a new actor for a removed owner: %v", err)
 	}
@@ -102,7 +105,7 @@ func TestKindTakeover(t *testing.T) {
 	if _, err := old.Job(ctx, held.JobID); err == nil || l.sees("heir", "of-owner") {
 		t.Errorf("the former owner's attempt or variables are still accessible: %v", err)
 	}
-	l.end(held, entropy.Completion{Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonPreempt})
+	l.end(held, jobs.Completion{Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonPreempt})
 	_, current := l.startActor()
 	if batch, err := current.CommitTurns(ctx, held.JobID, jobs.TurnCommit{}); err != nil || len(batch.Messages) != 1 {
 		t.Errorf("the next attempt gets %+v, %v", batch, err)
@@ -114,12 +117,12 @@ func TestKindTakeover(t *testing.T) {
 
 func TestKindSleepersAreNotQueued(t *testing.T) {
 	l, ctx := newKindLab(t), t.Context()
-	limit(entropy.TenantPolicy{MaxQueued: 1})(l.admissionLab)
+	limit(service.TenantPolicy{MaxQueued: 1})(l.admissionLab)
 	l.ok(l.send(l.root(), "ann"))
 	held, actor := l.startActor()
 	l.ok(actor.CommitTurns(ctx, held.JobID, jobs.TurnCommit{}))
 	l.ok(actor.CommitTurns(ctx, held.JobID, jobs.TurnCommit{Turns: []jobs.TurnResult{{Number: 1}}}))
-	l.end(held, entropy.Completion{Outcome: entropy.OutcomeFailed, Reason: entropy.ReasonExit, ExitCode: new(entropy.ExitSnooze), Snooze: true})
+	l.end(held, jobs.Completion{Outcome: jobs.OutcomeFailed, Reason: entropy.ReasonExit, ExitCode: new(jobs.ExitSnooze), Snooze: true})
 	for range 2 {
 		id, err := l.send(l.root(), "ben")
 		l.must(err)
@@ -142,7 +145,7 @@ func TestPersistentTokenReachesItsOwnersActors(t *testing.T) {
 		l.add("owner", entropy.Submission{Spec: spec})
 		_, actor := l.startActor()
 		for _, to := range []entropy.JobID{"owner", "colleague", "stranger"} {
-			_, sendErr := actor.Send(ctx, to, entropy.Outgoing{Body: []byte("1")})
+			_, sendErr := actor.Send(ctx, to, jobs.Outgoing{Body: []byte("1")})
 			_, askErr := actor.AwaitReply(ctx, to, 1, 0)
 			_, readErr := actor.Job(ctx, to)
 			if may := spec.Persistent && to == "owner"; (sendErr == nil) != may || (askErr == nil) != may || readErr == nil {
@@ -186,7 +189,7 @@ func TestMessageKeysExpire(t *testing.T) {
 			t.Fatalf("got message %d, want %d; error %v", r.Number, want, err)
 		}
 	}
-	l.changeRetention(func(r *entropy.Retention) { *r = entropy.Retention{} })
+	l.changeRetention(func(r *service.Retention) { *r = service.Retention{} })
 	sendAfter(0, 1)
 	sendAfter(31, 1)
 	held, actor := l.startActor()

@@ -8,7 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
@@ -53,14 +54,14 @@ func (c *Control) listenHint(before string) string {
 }
 
 // connectsByNetwork reports whether w is a lasting worker other than that of entropy up.
-func (c *Control) connectsByNetwork(w *entropy.Worker) bool {
+func (c *Control) connectsByNetwork(w *jobs.Worker) bool {
 	own, _ := filepath.Abs(filepath.Join(c.cfg.DataDir, "worker"))
 	host, _ := os.Hostname()
 	return (w.Hostname != host || w.Origin.Directory != own) && !presence.Temporary(w)
 }
 
 // listenAlarms returns an alarm if workers have not connected since the control plane lost its network address.
-func (c *Control) listenAlarms(ctx context.Context) []entropy.Alarm {
+func (c *Control) listenAlarms(ctx context.Context) []service.Alarm {
 	before := c.formerListen()
 	if before == "" {
 		return nil
@@ -75,6 +76,6 @@ func (c *Control) listenAlarms(ctx context.Context) []entropy.Alarm {
 	if len(names) == 0 {
 		return nil
 	}
-	return []entropy.Alarm{{Kind: alarms.LoopbackOnly, Hint: c.listenHint(before),
+	return []service.Alarm{{Kind: alarms.LoopbackOnly, Hint: c.listenHint(before),
 		Text: "the control plane listens only on loopback, so these workers cannot connect: " + human.Some(names, 5)}}
 }

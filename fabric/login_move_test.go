@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/connect"
 )
@@ -39,7 +40,7 @@ func TestDiscoveredServersMustProveTheCluster(t *testing.T) {
 	if err := status(); err != nil || !slices.Equal(saved, []string{control.URL()}) {
 		t.Errorf("the client saved %q: %v", saved, err)
 	}
-	ticket, _ := entropy.ParseTicket(token)
+	ticket, _ := auth.ParseTicket(token)
 	conf.Token, conf.Discover = ticket.Secret, func(context.Context) []string {
 		t.Error("a client that cannot verify the cluster has searched for it")
 		return nil

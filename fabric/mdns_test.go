@@ -15,7 +15,7 @@ import (
 	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -145,7 +145,7 @@ func (h *hosts) cluster() string {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	t, err := entropy.ParseTicket(strings.TrimSpace(string(token)))
+	t, err := auth.ParseTicket(strings.TrimSpace(string(token)))
 	if err != nil {
 		h.t.Fatal(err)
 	}

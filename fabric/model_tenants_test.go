@@ -12,6 +12,11 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -28,8 +33,8 @@ func TestTenantModel(t *testing.T) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			m := &tenantModel{admissionLab: openAdmissionLab(t, seed, func(c *fabric.ControlConfig) { c.AllowStandby, c.TLS = true, true }),
 				routes: documentedRoutes(t), has: map[string]bool{}}
-			m.addUser(entropy.TokenSpec{Name: "ann", Level: entropy.RoleUser, Tenant: "blue"})
-			m.addUser(entropy.TokenSpec{Name: "bob", Level: entropy.RoleUser, Tenant: "red"})
+			m.addUser(auth.TokenSpec{Name: "ann", Level: core.RoleUser, Tenant: "blue"})
+			m.addUser(auth.TokenSpec{Name: "bob", Level: core.RoleUser, Tenant: "red"})
 			m.save()
 			steps := []func(){m.pruneAll, m.pruneAll, m.swapUsers, m.save, func() { m.restore() }, m.failOver, func() { m.stop(); m.reopen(m.dir) }}
 			for range max(1, *modelSteps/30) {
@@ -84,11 +89,11 @@ func (m *tenantModel) work(user, name string) {
 		}
 	}
 	if m.has[tenant+" schedules/"+name] {
-		m.ok(c.SetSchedule(ctx, name, entropy.ScheduleDelete, entropy.Operation{}))
+		m.ok(c.SetSchedule(ctx, name, schedules.ScheduleDelete, entropy.Operation{}))
 		m.ok(c.RemoveSecret(ctx, name, ""))
 	} else {
 		m.ok(c.CreateSchedule(ctx, entropy.ScheduleSpec{Name: name, Cron: "0 0 29 2 *", Job: spec}, entropy.Operation{}))
-		m.ok(c.SetSecret(ctx, name, entropy.SecretValue{Value: []byte(marker(tenant))}))
+		m.ok(c.SetSecret(ctx, name, auth.SecretValue{Value: []byte(marker(tenant))}))
 	}
 	m.has[tenant+" schedules/"+name] = !m.has[tenant+" schedules/"+name]
 	m.has[tenant+" secrets/"+name] = m.has[tenant+" schedules/"+name]
@@ -143,7 +148,7 @@ func (m *tenantModel) probe(user string) {
 	page, err := m.control.Service().Events(m.t.Context(), entropy.EventFilter{After: before})
 	m.must(err)
 	for _, e := range page.Events {
-		if kind, _ := entropy.SplitEntity(e.EntityID); slices.Contains([]string{entropy.KindJob, entropy.KindArray, entropy.KindSchedule, entropy.KindSecret}, kind) {
+		if kind, _ := entropy.SplitEntity(e.EntityID); slices.Contains([]string{entropy.KindJob, jobs.KindArray, schedules.KindSchedule, auth.KindSecret}, kind) {
 			m.t.Fatalf("%s of %s caused %s of %s", user, tenant, e.Type, e.EntityID)
 		}
 	}
@@ -167,7 +172,7 @@ func (m *tenantModel) swapUsers() {
 	m.t.Log("swap the users")
 	for _, user := range []string{"ann", "bob"} {
 		m.ok(m.root().RevokeToken(m.t.Context(), m.tokens[user].ID))
-		m.addUser(entropy.TokenSpec{Name: user, Level: entropy.RoleUser, Tenant: otherTenant(m.tokens[user].Tenant)})
+		m.addUser(auth.TokenSpec{Name: user, Level: core.RoleUser, Tenant: otherTenant(m.tokens[user].Tenant)})
 	}
 }
 
@@ -222,14 +227,14 @@ func TestResultsOfARetryIgnoreANewerArray(t *testing.T) {
 	l.must(err)
 	l.fails = map[entropy.JobID]int{"sweep": 7, again.ID: 7}
 	l.finish(again.ID, false)
-	l.changeRetention(func(r *entropy.Retention) { r.Pinned = []entropy.JobID{again.ID} })
+	l.changeRetention(func(r *service.Retention) { r.Pinned = []entropy.JobID{again.ID} })
 	l.settle(70)
 	l.ok(fabric.PruneAt(ctx, l.control, time.Now().Add(20*oneDay), false))
 	l.run(sweep, false)
 
 	l.ok(onlyResult(s.Submit(ctx, []entropy.Submission{{Spec: entropy.JobSpec{Command: []string{"true"}, After: []entropy.Dependency{{Job: again.ID, Into: "x"}}}}})))
-	asWorker := entropy.WithPrincipal(ctx, entropy.Principal{Role: entropy.RoleWorker, Name: "w"})
-	if _, err := s.(entropy.ResultWorkerService).JobResults(asWorker, l.startJob()); entropy.ErrorCode(err) != entropy.CodeInvalid {
+	asWorker := core.WithPrincipal(ctx, core.Principal{Role: core.RoleWorker, Name: "w"})
+	if _, err := s.(jobs.ResultWorkerService).JobResults(asWorker, l.startJob()); entropy.ErrorCode(err) != entropy.CodeInvalid {
 		t.Errorf("the results of the old retry: %v", err)
 	}
 	if next, err := s.Retry(ctx, "sweep", op); err != nil || next.ID == again.ID {

@@ -18,6 +18,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/seaweedtest"
@@ -79,20 +82,20 @@ func TestPruneLargeArray(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	m := newModel(t, 1, t.TempDir(), "")
 	ctx, s := t.Context(), m.control.Service()
-	_, err := s.Submit(ctx, []entropy.Submission{{ID: "large", Hold: true, Array: &entropy.ArraySpec{Last: entropy.MaxArray}, Spec: entropy.JobSpec{Command: []string{"true"}}}})
+	_, err := s.Submit(ctx, []entropy.Submission{{ID: "large", Hold: true, Array: &entropy.ArraySpec{Last: jobs.MaxArray}, Spec: entropy.JobSpec{Command: []string{"true"}}}})
 	m.must(err)
 	_, err = s.Cancel(ctx, "large", entropy.Operation{})
 	m.must(err)
 	m.settle(70)
 	for _, pinned := range [][]entropy.JobID{{"large.7"}, nil} {
-		m.changeRetention(func(r *entropy.Retention) { r.Pinned = pinned })
+		m.changeRetention(func(r *service.Retention) { r.Pinned = pinned })
 		r, err := fabric.PruneAt(ctx, m.control, time.Now().Add(20*oneDay), false)
 		m.must(err)
 		j, err := s.Job(ctx, "large")
-		if pinned != nil && (err != nil || r.Jobs > 0 || j.Array.States[entropy.Canceled] != entropy.MaxArray+1) {
+		if pinned != nil && (err != nil || r.Jobs > 0 || j.Array.States[entropy.Canceled] != jobs.MaxArray+1) {
 			t.Errorf("with a pinned member, %d jobs were pruned and the array is %+v, %v", r.Jobs, j, err)
 		}
-		if pinned == nil && (entropy.ErrorCode(err) != entropy.CodeNotFound || r.Jobs < entropy.ArrayPiece || r.Actions > 0) {
+		if pinned == nil && (entropy.ErrorCode(err) != entropy.CodeNotFound || r.Jobs < jobs.ArrayPiece || r.Actions > 0) {
 			t.Errorf("without a pin, the report is %+v and the array is %+v, %v", r, j, err)
 		}
 	}
@@ -116,7 +119,7 @@ func TestRetryAfterPrune(t *testing.T) {
 	submit("job", "good", nil)
 	submit("array", "good", &entropy.ArraySpec{Last: 1})
 	submit("doomed", "bad", nil)
-	m.putRule(entropy.RetentionRule{Labels: map[string]string{"keep": "forever"}})
+	m.putRule(service.RetentionRule{Labels: map[string]string{"keep": "forever"}})
 	m.settle(70)
 	m.expire(20 * oneDay)
 	r, err := fabric.PruneAt(t.Context(), m.control, time.Now().Add(20*oneDay), false)
@@ -136,13 +139,13 @@ func TestAPinKeepsTheRetry(t *testing.T) {
 	for _, id := range []entropy.JobID{"pinned", "other"} {
 		m.run(entropy.Submission{ID: id, Spec: entropy.JobSpec{Command: []string{"true"}, Artifacts: []string{"*"}}}, false)
 	}
-	m.changeRetention(func(r *entropy.Retention) { r.Pinned = []entropy.JobID{"pinned"} })
+	m.changeRetention(func(r *service.Retention) { r.Pinned = []entropy.JobID{"pinned"} })
 	retry, err := m.control.Service().Retry(t.Context(), "pinned", entropy.Operation{})
 	m.must(err)
 	m.fails[retry.ID] = 7
 	m.finish(retry.ID, false)
 	m.pins["pinned"], m.pins[retry.ID] = true, true
-	m.putRule(entropy.RetentionRule{Jobs: entropy.Duration(10 * oneDay), Files: entropy.Duration(oneDay)})
+	m.putRule(service.RetentionRule{Jobs: entropy.Duration(10 * oneDay), Files: entropy.Duration(oneDay)})
 	m.settle(70)
 	m.expire(20 * oneDay)
 	r, err := fabric.PruneAt(t.Context(), m.control, time.Now().Add(20*oneDay), false)
@@ -176,14 +179,14 @@ type model struct {
 	stop    func()
 	options []func(*fabric.ControlConfig)
 
-	worker      entropy.WorkerService
+	worker      service.WorkerService
 	incarnation uint64
 	claims      uint64
 
 	jobs  modelJobs
 	fails map[entropy.JobID]int // replaces the random index of an array's failing member; for a plain job, 0 or 1 makes it fail
 	order []entropy.JobID       // oldest first
-	rules map[string]entropy.RetentionRule
+	rules map[string]service.RetentionRule
 	pins  map[entropy.JobID]bool
 
 	place   string
@@ -193,11 +196,11 @@ type model struct {
 
 func newModel(t *testing.T, seed uint64, dir, place string, options ...func(*fabric.ControlConfig)) *model {
 	m := &model{t: t, rand: rand.New(rand.NewPCG(seed, 32)), dir: dir, place: place, options: options, jobs: make(modelJobs),
-		rules: make(map[string]entropy.RetentionRule), pins: make(map[entropy.JobID]bool), backups: make(map[string]*modelBackup)}
+		rules: make(map[string]service.RetentionRule), pins: make(map[entropy.JobID]bool), backups: make(map[string]*modelBackup)}
 	m.start()
 	t.Cleanup(func() { m.stop() })
 	m.register()
-	m.putRule(entropy.RetentionRule{Jobs: entropy.Duration(10 * oneDay)})
+	m.putRule(service.RetentionRule{Jobs: entropy.Duration(10 * oneDay)})
 	return m
 }
 
@@ -239,9 +242,9 @@ func (m *model) start() {
 }
 
 func (m *model) register() {
-	m.worker = entropy.AsWorker(fabric.WorkerService(m.control), entropy.Principal{Role: entropy.RoleWorker, Name: "w", KeyHash: "key"})
-	r, err := m.worker.Register(m.t.Context(), entropy.Registration{Nonce: entropy.NewID(), BootID: "boot", SpoolID: "spool", Slots: 8, KeyHash: "key",
-		Labels: map[string]string{entropy.LabelActors: "yes", entropy.LabelTrees: "yes", "entropy.here": "yes"}})
+	m.worker = service.AsWorker(fabric.WorkerService(m.control), core.Principal{Role: core.RoleWorker, Name: "w", KeyHash: "key"})
+	r, err := m.worker.Register(m.t.Context(), jobs.Registration{Nonce: entropy.NewID(), BootID: "boot", SpoolID: "spool", Slots: 8, KeyHash: "key",
+		Labels: map[string]string{jobs.LabelActors: "yes", jobs.LabelTrees: "yes", "entropy.here": "yes"}})
 	m.must(err)
 	m.incarnation, m.claims = r.Incarnation, 0
 }
@@ -297,7 +300,7 @@ func (m *model) retryJob(id entropy.JobID) {
 	m.must(err)
 	m.t.Log("retry", id, "as", j.ID)
 	doomed := m.jobs[id].doomed
-	needed := slices.DeleteFunc(slices.Clone(j.Spec.After), func(d entropy.Dependency) bool { return d.On == entropy.OnEnd })
+	needed := slices.DeleteFunc(slices.Clone(j.Spec.After), func(d entropy.Dependency) bool { return d.On == jobs.OnEnd })
 	if doomed && len(needed) > 0 { // the retry waits for the retries of its dependencies, which may have succeeded
 		m.t.Log("it waits for", j.Spec.After)
 		doomed = slices.ContainsFunc(needed, func(d entropy.Dependency) bool { return m.jobs[d.Job].state != entropy.Succeeded })
@@ -314,7 +317,7 @@ func (m *model) finish(id entropy.JobID, doomed bool) {
 	}
 	await.Until(m.t, "the job ends", func() bool {
 		m.claims++
-		r, err := m.worker.Claim(ctx, entropy.ClaimRequest{Incarnation: m.incarnation, ClaimSeq: m.claims, Want: 8})
+		r, err := m.worker.Claim(ctx, jobs.ClaimRequest{Incarnation: m.incarnation, ClaimSeq: m.claims, Want: 8})
 		m.must(err)
 		for _, a := range r.Assignments {
 			if doomed {
@@ -348,26 +351,26 @@ func (m *model) finish(id entropy.JobID, doomed bool) {
 }
 
 // execute runs an attempt. Its output and its artifact both hold the job's ID.
-func (m *model) execute(a entropy.Assignment, fails bool) {
+func (m *model) execute(a jobs.Assignment, fails bool) {
 	ctx, text := m.t.Context(), string(a.JobID)
-	_, err := m.worker.Ack(ctx, entropy.AckRequest{Incarnation: m.incarnation, Items: []entropy.Held{{JobID: a.JobID, AssignmentID: a.AssignmentID}}})
+	_, err := m.worker.Ack(ctx, jobs.AckRequest{Incarnation: m.incarnation, Items: []entropy.Held{{JobID: a.JobID, AssignmentID: a.AssignmentID}}})
 	m.must(err)
-	_, err = m.worker.AppendLog(ctx, entropy.LogUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, Stream: "stdout"}, []byte(text))
+	_, err = m.worker.AppendLog(ctx, jobs.LogUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, Stream: "stdout"}, []byte(text))
 	m.must(err)
-	c := entropy.Completion{JobID: a.JobID, AssignmentID: a.AssignmentID, SpoolID: "spool", Outcome: entropy.OutcomeFailed, Reason: entropy.ReasonExit, ExitCode: new(1), Permanent: true}
+	c := jobs.Completion{JobID: a.JobID, AssignmentID: a.AssignmentID, SpoolID: "spool", Outcome: jobs.OutcomeFailed, Reason: entropy.ReasonExit, ExitCode: new(1), Permanent: true}
 	if !fails {
 		file := entropy.Artifact{Name: "result", SHA256: fmt.Sprintf("%x", sha256.Sum256([]byte(text))), Size: int64(len(text))}
-		_, err = m.worker.StageArtifact(ctx, entropy.ArtifactUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, SHA256: file.SHA256, Size: file.Size}, strings.NewReader(text))
+		_, err = m.worker.StageArtifact(ctx, jobs.ArtifactUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, SHA256: file.SHA256, Size: file.Size}, strings.NewReader(text))
 		m.must(err)
-		c.Outcome, c.Reason, c.ExitCode, c.Permanent, c.Artifacts = entropy.OutcomeSucceeded, "", new(0), false, []entropy.Artifact{file}
+		c.Outcome, c.Reason, c.ExitCode, c.Permanent, c.Artifacts = jobs.OutcomeSucceeded, "", new(0), false, []entropy.Artifact{file}
 	}
-	r, err := m.worker.Complete(ctx, entropy.CompleteRequest{Incarnation: m.incarnation, Items: []entropy.Completion{c}})
-	if err != nil || r[0].Verdict != entropy.VerdictAccepted {
+	r, err := m.worker.Complete(ctx, jobs.CompleteRequest{Incarnation: m.incarnation, Items: []jobs.Completion{c}})
+	if err != nil || r[0].Verdict != jobs.VerdictAccepted {
 		m.t.Fatal(r, err)
 	}
 }
 
-func (m *model) changeRetention(change func(*entropy.Retention)) {
+func (m *model) changeRetention(change func(*service.Retention)) {
 	m.t.Helper()
 	p, err := m.control.Service().Policy(m.t.Context())
 	m.must(err)
@@ -382,25 +385,25 @@ func (m *model) pin() {
 			delete(m.pins, id)
 		}
 		m.t.Log("pins", m.pins)
-		m.changeRetention(func(r *entropy.Retention) { r.Pinned = slices.Sorted(maps.Keys(m.pins)) })
+		m.changeRetention(func(r *service.Retention) { r.Pinned = slices.Sorted(maps.Keys(m.pins)) })
 	}
 }
 
 func (m *model) setRule() {
 	days := func(of ...int) entropy.Duration { return entropy.Duration(time.Duration(oneOf(m, of...)) * oneDay) }
-	m.putRule(entropy.RetentionRule{Queue: oneOf(m, "", "", "", "ci"), Labels: oneOf(m, nil, map[string]string{"a": "1"}, map[string]string{"b": "1"}),
+	m.putRule(service.RetentionRule{Queue: oneOf(m, "", "", "", "ci"), Labels: oneOf(m, nil, map[string]string{"a": "1"}, map[string]string{"b": "1"}),
 		Jobs: days(0, 10, 10, 30), Output: days(0, 0, 3), Files: days(0, 0, 3), MaxJobs: oneOf(m, 0, 0, 3)})
 }
 
-func (m *model) putRule(rule entropy.RetentionRule) {
+func (m *model) putRule(rule service.RetentionRule) {
 	m.t.Logf("rule %+v", rule)
 	m.rules[fmt.Sprint(rule.Queue, rule.Labels)] = rule
-	m.changeRetention(func(r *entropy.Retention) { r.Set(rule) })
+	m.changeRetention(func(r *service.Retention) { r.Set(rule) })
 }
 
 // rulesOf returns the most specific rules that match a job.
-func (m *model) rulesOf(j modelJob) []entropy.RetentionRule {
-	var byRank [4][]entropy.RetentionRule
+func (m *model) rulesOf(j modelJob) []service.RetentionRule {
+	var byRank [4][]service.RetentionRule
 	for _, r := range m.rules {
 		if rank := 2*len(r.Labels) + min(1, len(r.Queue)); r.Fits(j.queue, j.labels) {
 			byRank[rank] = append(byRank[rank], r)
@@ -428,7 +431,7 @@ func (m *model) expire(age time.Duration) {
 		for _, r := range rules {
 			key := fmt.Sprint(r.Queue, r.Labels)
 			newer[key]++
-			goes := over(r.Jobs) || r.MaxJobs > 0 && newer[key] > r.MaxJobs && age > entropy.MinRetention
+			goes := over(r.Jobs) || r.MaxJobs > 0 && newer[key] > r.MaxJobs && age > service.MinRetention
 			job, output, files = job && goes, output && (goes || over(r.Output)), files && (goes || over(r.Files))
 		}
 		j.expired, j.outputExpired, j.filesExpired = j.expired || job, j.outputExpired || output, j.filesExpired || files
@@ -441,7 +444,7 @@ func (m *model) expire(age time.Duration) {
 // because recently used ones are kept too.
 func (m *model) settle(batches int) {
 	for range batches {
-		m.changeRetention(func(*entropy.Retention) {})
+		m.changeRetention(func(*service.Retention) {})
 	}
 	await.Until(m.t, "the ledger has all events", func() bool {
 		for _, r := range m.control.Outbox() {
@@ -505,10 +508,10 @@ func (m *model) prune() {
 
 // pruneEverything checks that a prune leaves no data that should have been removed, even after an earlier prune was killed.
 func (m *model) pruneEverything() {
-	m.changeRetention(func(r *entropy.Retention) { *r = entropy.Retention{} })
+	m.changeRetention(func(r *service.Retention) { *r = service.Retention{} })
 	clear(m.pins)
 	clear(m.rules)
-	m.putRule(entropy.RetentionRule{Jobs: entropy.Duration(10 * oneDay)})
+	m.putRule(service.RetentionRule{Jobs: entropy.Duration(10 * oneDay)})
 	m.settle(70)
 	m.expire(20 * oneDay)
 	m.killPrune(20 * oneDay)
@@ -570,9 +573,9 @@ func (m *model) checkFiles(s entropy.Service, id entropy.JobID, want modelJob) e
 
 // countEvents reads the events of a job or an array in small pages.
 func (m *model) countEvents(s entropy.Service, id entropy.JobID, j modelJob) (n int) {
-	f := entropy.EventFilter{Entity: entropy.Entity(entropy.KindJob, string(id)), Limit: 3}
+	f := entropy.EventFilter{Entity: core.Entity(entropy.KindJob, string(id)), Limit: 3}
 	if j.members != nil {
-		f.Entity = entropy.Entity(entropy.KindArray, string(id))
+		f.Entity = core.Entity(jobs.KindArray, string(id))
 	}
 	for {
 		page, err := s.Events(m.t.Context(), f)

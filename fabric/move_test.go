@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 )
 
 // at reports whether a node is a live gossip member at the given address, and at no other.
 func (h *hosts) at(name, role, host string) bool {
 	all, err := h.client().Members(context.Background())
-	living := slices.DeleteFunc(all.Members, func(m entropy.Member) bool {
-		return m.State != entropy.MemberAlive || m.Role != role || role == "worker" && m.Name != name
+	living := slices.DeleteFunc(all.Members, func(m auth.Member) bool {
+		return m.State != auth.MemberAlive || m.Role != role || role == "worker" && m.Name != name
 	})
 	return err == nil && len(living) == 1 && strings.HasPrefix(living[0].Address, host+":")
 }

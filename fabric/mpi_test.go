@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -25,8 +26,8 @@ func (h *hosts) compileSum(compiler string) string {
 
 // firstStarts returns a job on three hosts whose first member starts the others.
 func firstStarts(command string) entropy.JobSpec {
-	return entropy.JobSpec{Command: []string{"sh", "-c", command}, Nodes: &entropy.Nodes{Most: 3, Launch: entropy.LaunchFirst},
-		Checkpoint: &entropy.CheckpointPolicy{}, Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}}
+	return entropy.JobSpec{Command: []string{"sh", "-c", command}, Nodes: &entropy.Nodes{Most: 3, Launch: jobs.LaunchFirst},
+		Checkpoint: &entropy.CheckpointPolicy{}, Disconnect: entropy.Disconnect{Worker: jobs.DisconnectStop}}
 }
 
 // proves J-13, L-2: mpirun starts its processes on three hosts that have no SSH. One host is cut off in the middle; the
@@ -54,7 +55,7 @@ func shardsOfMembers(t *testing.T, h *hosts) {
 		if [ -d restored ]; then exec cat restored/member-*/step-1; fi
 		echo $RANK $ENTROPY_ADDRESS ${GLOO_SOCKET_IFNAME:+named} > step-1; mv step-1 ready/
 		until grep -qs ^saved status; do sleep 0.1; done; exit 1`)
-	spec.Nodes.Launch, spec.Checkpoint.Shards = entropy.LaunchAll, true
+	spec.Nodes.Launch, spec.Checkpoint.Shards = jobs.LaunchAll, true
 	spec.Nodes.Members = []entropy.Need{{}, {Resources: entropy.Resources{entropy.ResourceCPU: entropy.Unit}}}
 	c := h.client()
 	j := h.untilState(c, h.submit(c, spec), entropy.Succeeded)

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
@@ -73,8 +75,8 @@ func TestShellIsAnExecutor(t *testing.T) {
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
 	dir := t.TempDir()
 	files := map[string]string{"restart.json": restartRequest}
-	for name, spec := range map[string]entropy.TokenSpec{"ops-1": {Role: entropy.RoleExecutor, Commands: []string{"restart_job"}},
-		"karma": {Role: entropy.RoleProducer, Commands: []string{"restart_job"}}, "screen": {Role: entropy.RoleViewer}} {
+	for name, spec := range map[string]auth.TokenSpec{"ops-1": {Role: core.RoleExecutor, Commands: []string{"restart_job"}},
+		"karma": {Role: core.RoleProducer, Commands: []string{"restart_job"}}, "screen": {Role: core.RoleViewer}} {
 		spec.Name = name
 		files[name+".token"] = token(t, c, spec).Token
 	}

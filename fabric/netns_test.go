@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
@@ -104,17 +106,17 @@ func (h *hosts) seen(name string) bool {
 	}
 	alive := false
 	for _, w := range workers {
-		alive = alive || string(w.ID) == name && w.State == entropy.WorkerAlive
+		alive = alive || string(w.ID) == name && w.State == jobs.WorkerAlive
 	}
 	for _, m := range members.Members {
-		if alive && m.Name == name && m.State == entropy.MemberAlive {
+		if alive && m.Name == name && m.State == auth.MemberAlive {
 			return true
 		}
 	}
 	return false
 }
 
-func (h *hosts) state(name string) entropy.WorkerState {
+func (h *hosts) state(name string) jobs.WorkerState {
 	all, err := h.client().Workers(context.Background())
 	for _, w := range all {
 		if err == nil && string(w.ID) == name {
@@ -143,7 +145,7 @@ func (h *hosts) run(name string, spec entropy.JobSpec) entropy.JobID {
 	h.t.Helper()
 	for _, other := range []string{"w1", "w2", "w3", "w4"} {
 		if other != name {
-			h.mode(other, entropy.WorkerDrain)
+			h.mode(other, jobs.WorkerDrain)
 		}
 	}
 	r, err := h.client().Submit(context.Background(), []entropy.Submission{{ID: entropy.JobID(entropy.NewID()), Spec: spec}})
@@ -219,7 +221,7 @@ func TestDualHomedControl(t *testing.T) {
 	looks, away, pace := 0, 0, time.NewTicker(100*time.Millisecond)
 	defer pace.Stop()
 	for end := time.Now().Add(12 * time.Second); time.Now().Before(end); looks++ { // three times the detection time of the "fast" profile
-		if h.state("w1") != entropy.WorkerAlive || h.state("w2") != entropy.WorkerAlive {
+		if h.state("w1") != jobs.WorkerAlive || h.state("w2") != jobs.WorkerAlive {
 			t.Fatal("one of them was lost")
 		}
 		if !both() {
@@ -246,7 +248,7 @@ func (h *hosts) cutAndHeal() {
 	h.t.Helper()
 	id := h.run("w1", entropy.JobSpec{Command: []string{"sleep", "600"}})
 	h.all["w1"].Cut()
-	lost := h.await(20*time.Second, "w1 is not lost", func() bool { return h.state("w1") == entropy.WorkerLost })
+	lost := h.await(20*time.Second, "w1 is not lost", func() bool { return h.state("w1") == jobs.WorkerLost })
 	h.all["w1"].Heal()
 	back := h.await(30*time.Second, "w1 is not back", func() bool { return h.seen("w1") && h.job(id).State == entropy.Running })
 	if j := h.job(id); j.Attempt != 1 || j.Losses != 0 {
@@ -272,7 +274,7 @@ func (h *hosts) oneWay() {
 	h.t.Helper()
 	h.all["w3"].DisableIPv6()
 	h.all["w3"].Sh("ip route add blackhole 10.77.0.1/32")
-	lost := h.await(25*time.Second, "w3 is not lost", func() bool { return h.state("w3") == entropy.WorkerLost })
+	lost := h.await(25*time.Second, "w3 is not lost", func() bool { return h.state("w3") == jobs.WorkerLost })
 	h.all["w3"].Sh("ip route del blackhole 10.77.0.1/32")
 	back := h.await(30*time.Second, "w3 is not back", func() bool { return h.seen("w3") })
 	h.t.Logf("one way cut: LOST after %s, back after %s", lost, back)
@@ -285,12 +287,12 @@ func (h *hosts) blocked() {
 	h.all["w5"].Drop("udp dport 7601")
 	h.all["w5"].Drop("tcp dport 7601")
 	w := h.workerOn("w5")
-	h.await(20*time.Second, "w5 is not there", func() bool { return h.state("w5") == entropy.WorkerAlive })
+	h.await(20*time.Second, "w5 is not there", func() bool { return h.state("w5") == jobs.WorkerAlive })
 	if h.seen("w5") {
 		h.t.Error("gossip came through")
 	}
 	w.killAll()
-	lost := h.await(25*time.Second, "w5 is not lost", func() bool { return h.state("w5") == entropy.WorkerLost })
+	lost := h.await(25*time.Second, "w5 is not lost", func() bool { return h.state("w5") == jobs.WorkerLost })
 	h.t.Logf("gossip blocked, machine dead: LOST after %s, by its lease of %s", lost, h.ttl)
 }
 

@@ -14,6 +14,10 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
 	"github.com/entropy-fabric/entropy/fabric"
@@ -83,7 +87,7 @@ func (l *noticeLab) expect(parts ...string) string {
 	return text
 }
 
-func (l *noticeLab) actions() []*entropy.Action {
+func (l *noticeLab) actions() []*actions.Action {
 	page, err := l.c.Service().Actions(l.Context(), entropy.ActionFilter{})
 	l.must(nil, err)
 	return page.Actions
@@ -109,7 +113,7 @@ func TestJobsArraysAndSchedulesAreReportedOnce(t *testing.T) {
 	l.must(nil, l.submit(entropy.Submission{ID: "quiet", Spec: spec("true", "fail")}))
 	l.must(l.c.Service().Wait(t.Context(), []entropy.JobID{"quiet"}, await.Within(await.Limit)))
 
-	l.must(dialTo(t, l.c.URL(), entropy.ClientConfig{Token: secret(t, l.c, fabric.AdminTokenFile)}).SetSecret(t.Context(), "db", entropy.SecretValue{Value: []byte("hunter2-first\nhunter2-second")}))
+	l.must(dialTo(t, l.c.URL(), entropy.ClientConfig{Token: secret(t, l.c, fabric.AdminTokenFile)}).SetSecret(t.Context(), "db", auth.SecretValue{Value: []byte("hunter2-first\nhunter2-second")}))
 	failing := spec(`seq 20; echo "pass $DB"; echo "no $((6*7))nd file" >&2; exit 3`, "")
 	failing.Secrets = map[string]string{"DB": "db"}
 	l.must(nil, l.submit(entropy.Submission{Spec: failing}))
@@ -141,7 +145,7 @@ func TestATargetMustExistForTheTenant(t *testing.T) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
-	if l.submit(entropy.Submission{Spec: entropy.JobSpec{Command: []string{"true"}, Env: map[string]string{entropy.EnvSchedule: "x"}, Notify: "nosuch"}}) == nil {
+	if l.submit(entropy.Submission{Spec: entropy.JobSpec{Command: []string{"true"}, Env: map[string]string{schedules.EnvSchedule: "x"}, Notify: "nosuch"}}) == nil {
 		t.Error("the variable of a schedule skips the check")
 	}
 
@@ -163,7 +167,7 @@ func TestANotificationSurvivesAnOutageAndARestart(t *testing.T) {
 	cancel("first")
 	await.Until(t, "a failed attempt", func() bool {
 		all := l.actions()
-		return len(all) == 1 && len(all[0].Attempts) > 0 && (all[0].State == entropy.ActionRetrying || all[0].Attempts[0].Number > 1 || len(all[0].Attempts) > 1)
+		return len(all) == 1 && len(all[0].Attempts) > 0 && (all[0].State == actions.ActionRetrying || all[0].Attempts[0].Number > 1 || len(all[0].Attempts) > 1)
 	})
 	cancel("second") // the control plane usually stops before it requests this notification
 	l.stop()
@@ -187,7 +191,7 @@ func TestAlarmsReachOnlyTheTargetsOfTheirTenant(t *testing.T) {
 	})
 	await.Until(t, "the worker", func() bool { workers, _ := l.c.Service().Workers(t.Context()); return len(workers) == 1 })
 	for _, tenant := range []string{"other", "lab"} {
-		l.must(nil, system.Restrict(t.Context(), "w", entropy.Restriction{Kind: entropy.RestrictSlow, Tenant: tenant, Reason: "evidence", Since: time.Now(), Probation: 3}, true))
+		l.must(nil, system.Restrict(t.Context(), "w", entropy.Restriction{Kind: jobs.RestrictSlow, Tenant: tenant, Reason: "evidence", Since: time.Now(), Probation: 3}, true))
 		l.expect("Remedy: worker w is slow for tenant " + tenant + ": evidence")
 	}
 	l.expect("for tenant lab")

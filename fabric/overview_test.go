@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
@@ -34,7 +36,7 @@ func newOverviewLab(t *testing.T) overviewLab {
 
 // as returns a context for calls by the given user, whose tenant has the same name as the user.
 func (l overviewLab) as(user string) context.Context {
-	return entropy.WithPrincipal(l.t.Context(), entropy.Principal{Role: entropy.RolePerson, Level: entropy.RoleUser, Name: user, Tenant: user})
+	return core.WithPrincipal(l.t.Context(), core.Principal{Role: core.RolePerson, Level: core.RoleUser, Name: user, Tenant: user})
 }
 
 // submit submits a job, or an array if members > 0. If fails is set, it waits until the job has failed by its queue
@@ -127,13 +129,13 @@ func TestAttentionToFailures(t *testing.T) {
 	l.submit("ann", "sweep", "sweep", 3, true)
 	l.submit("ann", "fit-1", "fit", 0, true)
 	l.submit("bob", "fit-2", "fit", 0, true)
-	check := func(ctx context.Context, want ...string) map[string]entropy.Dismissal {
+	check := func(ctx context.Context, want ...string) map[string]service.Dismissal {
 		t.Helper()
-		a, keys := l.overview().Attention(ctx, &entropy.Status{}), map[string]entropy.Dismissal{}
+		a, keys := l.overview().Attention(ctx, &entropy.Status{}), map[string]service.Dismissal{}
 		var got []string
 		for _, c := range a.Concerns {
 			text := fmt.Sprintf("%s: %s", c.Job.TenantName(), c.Title)
-			got, keys[text] = append(got, text), entropy.Dismissal{Key: c.Key, At: *c.At}
+			got, keys[text] = append(got, text), service.Dismissal{Key: c.Key, At: *c.At}
 		}
 		if slices.Sort(got); !slices.Equal(got, want) || len(a.Unchecked) > 0 {
 			t.Fatalf("%q, want %q; unchecked: %q", got, want, a.Unchecked)

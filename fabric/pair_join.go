@@ -39,10 +39,10 @@ func JoinPair(ctx context.Context, client *entropy.Client, dir string) (err erro
 		return entropy.AsError(err).WithHint("%s holds a copy already; use an admin's token to continue it, or a new --data directory", dir)
 	}
 	id := rand.Text()
-	invitation, err := client.JoinAsStandby(ctx, entropy.StandbyJoin{ID: id})
+	invitation, err := client.JoinAsStandby(ctx, core.StandbyJoin{ID: id})
 	for end := time.Now().Add(replaceWait); entropy.ErrorCode(err) == entropy.CodeConflict && time.Now().Before(end); {
 		if err = retry.Sleep(ctx, time.Second/2); err == nil {
-			invitation, err = client.JoinAsStandby(ctx, entropy.StandbyJoin{ID: id})
+			invitation, err = client.JoinAsStandby(ctx, core.StandbyJoin{ID: id})
 		}
 	}
 	if err != nil {
@@ -78,15 +78,15 @@ func (g standbyGate) MayInvite(proof string) error {
 }
 
 // Admit accepts the standby on host, if the caller in ctx may add one.
-func (g standbyGate) Admit(ctx context.Context, q entropy.StandbyJoin, host string) (in entropy.StandbyInvitation, err error) {
-	who := entropy.PrincipalFrom(ctx)
+func (g standbyGate) Admit(ctx context.Context, q core.StandbyJoin, host string) (in core.StandbyInvitation, err error) {
+	who := core.PrincipalFrom(ctx)
 	if who.Role == core.RoleStandby {
 		err = g.control.tokens.AdmitStandby(ctx, host, func() (err error) { in, err = g.InviteByToken(q); return err })
 	} else if err = g.MayInvite(""); err == nil {
 		in, err = g.Invite(q)
 	}
 	if err != nil {
-		return entropy.StandbyInvitation{}, err
+		return core.StandbyInvitation{}, err
 	}
 	g.control.cfg.Logger.Warn("a standby has joined, and gets a copy of all keys", "host", host, "by", who.String())
 	return in, g.control.recordKeys()

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
@@ -73,7 +75,7 @@ func TestPairing(t *testing.T) {
 		func() string { return "it does not register" })
 	cancel()
 	<-done
-	page, err := admin.Events(t.Context(), entropy.EventFilter{Type: entropy.EnrollmentMade})
+	page, err := admin.Events(t.Context(), entropy.EventFilter{Type: auth.EnrollmentMade})
 	if err != nil || len(page.Events) != 1 || !bytes.Contains(page.Events[0].Attrs, []byte(`"paired_by":"admin:`)) {
 		t.Errorf("in the journal: %+v %v", page.Events, err)
 	}
@@ -82,7 +84,7 @@ func TestPairing(t *testing.T) {
 		t.Errorf("started again: %v, %d codes", err, len(codes))
 	}
 	stranger := dialTo(t, c.URL(), entropy.ClientConfig{CAPin: mustTicket(t, c).CAPin})
-	_, err = stranger.StartPairing(t.Context(), entropy.PairRequest{Worker: "w1", KeyHash: strings.Repeat("ab", 32), Commitment: identity.Commit("x")})
+	_, err = stranger.StartPairing(t.Context(), auth.PairRequest{Worker: "w1", KeyHash: strings.Repeat("ab", 32), Commitment: identity.Commit("x")})
 	hinted(t, err, entropy.CodeConflict) // the name is taken
 }
 
@@ -121,7 +123,7 @@ func inTheMiddle(t *testing.T, c *fabric.Control) *middle {
 		lie := m.lie
 		m.mu.Unlock()
 		if lie && r.Method == http.MethodGet {
-			w.Header().Set(entropy.HeaderAPI, entropy.APIVersion)
+			w.Header().Set(service.HeaderAPI, service.APIVersion)
 			w.Header().Set("Content-Type", "application/json")
 			io.WriteString(w, `{"confirmed":true,"proof":"`+strings.Repeat("00", 32)+`"}`)
 			return
@@ -170,7 +172,7 @@ func TestPairingWithSomebodyInTheMiddle(t *testing.T) {
 	if said := m.said.String(); err != nil || strings.Contains(said, key) || strings.Contains(said, "Authorization") || strings.Contains(said, code.Code[6:11]) {
 		t.Errorf("a secret was sent: %v %s", err, said)
 	}
-	if all, err := admin.Events(t.Context(), entropy.EventFilter{Type: entropy.EnrollmentMade}); err != nil || len(all.Events) > 0 {
+	if all, err := admin.Events(t.Context(), entropy.EventFilter{Type: auth.EnrollmentMade}); err != nil || len(all.Events) > 0 {
 		t.Errorf("somebody was let in: %+v %v", all, err)
 	}
 }

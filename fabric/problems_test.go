@@ -17,6 +17,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/problems"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
@@ -45,12 +48,12 @@ func runWithProblems(t *testing.T, dir string, prepare func(*Control)) (c *Contr
 // recordAlarms records an alarm on each channel in the analyzer's name, and waits until it has read them.
 func recordAlarms(t *testing.T, c *Control, channels ...string) {
 	t.Helper()
-	var all []entropy.Observation
+	var all []analysis.Observation
 	for _, channel := range channels {
-		e := entropy.Event{ID: entropy.NewID(), TS: time.Now(), Type: entropy.EntropyDeviation, EntityID: "supplier:" + channel, CorrelationID: "order:" + channel,
+		e := entropy.Event{ID: entropy.NewID(), TS: time.Now(), Type: analysis.EntropyDeviation, EntityID: "supplier:" + channel, CorrelationID: "order:" + channel,
 			Source: entropy.Source{System: "entropy"}, Attrs: fmt.Appendf(nil, `{"step":"placed","channel":%q,"bounded":true,"why":["it is overdue"]}`, channel)}
 		body, _ := json.Marshal(&e)
-		all = append(all, entropy.Observation{Event: e, Body: body, Origin: live.Origin})
+		all = append(all, analysis.Observation{Event: e, Body: body, Origin: live.Origin})
 	}
 	if _, _, err := c.analysis.Ledger().Record(t.Context(), time.Now(), all, nil); err != nil {
 		t.Fatal(err)
@@ -67,7 +70,7 @@ func recordAlarms(t *testing.T, c *Control, channels ...string) {
 func TestEveryKindIsShown(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	var raised []entropy.Alarm
+	var raised []service.Alarm
 	want := map[string]string{alarms.Lost: "worker w is lost", alarms.Never: "train can never run", alarms.Anomaly: "anomaly in supplier:missing"}
 	for _, kind := range alarms.Kinds() {
 		if !alarms.TraitsOf(kind).Concern {
@@ -76,10 +79,10 @@ func TestEveryKindIsShown(t *testing.T) {
 		}
 	}
 	c, _ := runWithProblems(t, t.TempDir(), func(c *Control) {
-		c.alarmSources = append(c.alarmSources, func(context.Context) []entropy.Alarm { return raised })
+		c.alarmSources = append(c.alarmSources, func(context.Context) []service.Alarm { return raised })
 		*c.problems = *problems.New(problems.Config{Status: c.Service().Status, Waiting: c.system.Waiting, Alarms: c.analysis.OpenAlarms, Muted: c.analysis.Muted,
 			Workers: func(context.Context) ([]entropy.WorkerInfo, error) {
-				return []entropy.WorkerInfo{{Worker: entropy.Worker{ID: "w", State: entropy.WorkerLost, LostAt: new(time.Now())}}}, nil
+				return []entropy.WorkerInfo{{Worker: jobs.Worker{ID: "w", State: jobs.WorkerLost, LostAt: new(time.Now())}}}, nil
 			}})
 	})
 	recordAlarms(t, c, "missing", alarms.Failing, alarms.Slow, alarms.Fast, alarms.Stuck, incident.Silent)

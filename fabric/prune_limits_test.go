@@ -11,11 +11,13 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 )
 
 // pruneAfter prunes as if the given time had passed.
-func (m *model) pruneAfter(age time.Duration) entropy.PruneReport {
+func (m *model) pruneAfter(age time.Duration) service.PruneReport {
 	m.t.Helper()
 	r, err := fabric.PruneAt(m.t.Context(), m.control, time.Now().Add(age), false)
 	m.must(err)
@@ -39,8 +41,8 @@ func TestPruneBySizeWithoutArchive(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, 1, t.TempDir(), "")
 	m.succeed("job1", "job2", "job3") // each has 4 bytes of output and a file of 4 bytes
-	m.putRule(entropy.RetentionRule{MaxBytes: 16 * entropy.Unit})
-	m.changeRetention(func(r *entropy.Retention) { r.NoArchive = true })
+	m.putRule(service.RetentionRule{MaxBytes: 16 * entropy.Unit})
+	m.changeRetention(func(r *service.Retention) { r.NoArchive = true })
 	m.settle(70)
 	m.pruneAfter(6 * oneDay)
 	m.wantPruned()
@@ -90,7 +92,7 @@ func TestPruneWaitsForLedgerConsumers(t *testing.T) {
 // stops, and the next one removes the other jobs.
 func TestPinDuringPrune(t *testing.T) {
 	t.Parallel()
-	for part, rule := range map[string]entropy.RetentionRule{
+	for part, rule := range map[string]service.RetentionRule{
 		"job":    {Queue: "ci", Jobs: entropy.Duration(10 * oneDay)},
 		"output": {Queue: "ci", Output: entropy.Duration(10 * oneDay)},
 	} {
@@ -103,7 +105,7 @@ func TestPinDuringPrune(t *testing.T) {
 			m.putRule(rule)
 			m.settle(70)
 			_, err := fabric.PruneAtWithGate(t.Context(), m.control, time.Now().Add(20*oneDay), func() {
-				m.changeRetention(func(r *entropy.Retention) { r.Pinned = []entropy.JobID{"pinned"} })
+				m.changeRetention(func(r *service.Retention) { r.Pinned = []entropy.JobID{"pinned"} })
 			})
 			if m.wantPruned(); err == nil || !strings.Contains(err.Error(), "the policy changed") {
 				t.Errorf("the prune returned %v", err)
@@ -125,8 +127,8 @@ func TestAPinKeepsTheRetryOfAnArray(t *testing.T) {
 	m.fails[retry.ID] = 7
 	m.finish(retry.ID, false)
 	m.succeed("other")
-	m.changeRetention(func(r *entropy.Retention) { r.Pinned = []entropy.JobID{"pinned"} })
-	m.putRule(entropy.RetentionRule{Jobs: entropy.Duration(10 * oneDay), Output: entropy.Duration(oneDay), Files: entropy.Duration(oneDay)})
+	m.changeRetention(func(r *service.Retention) { r.Pinned = []entropy.JobID{"pinned"} })
+	m.putRule(service.RetentionRule{Jobs: entropy.Duration(10 * oneDay), Output: entropy.Duration(oneDay), Files: entropy.Duration(oneDay)})
 	m.settle(70)
 	m.pruneAfter(20 * oneDay)
 	m.wantPruned("other")
@@ -144,7 +146,7 @@ func TestLedgerKeptForever(t *testing.T) {
 		for _, typ := range []string{"oldest", "newer", "newest"} { // a prune keeps the newest rows
 			e := entropy.Event{ID: typ, TS: time.Now().Add(-1000 * oneDay), Type: typ, EntityID: "k:1"}
 			body, _ := json.Marshal(&e)
-			if _, _, err := fabric.LedgerOf(c).Record(t.Context(), e.TS, []entropy.Observation{{Event: e, Body: body}}, nil); err != nil {
+			if _, _, err := fabric.LedgerOf(c).Record(t.Context(), e.TS, []analysis.Observation{{Event: e, Body: body}}, nil); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -47,9 +50,9 @@ func TestRetention(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	policy.Retention = entropy.Retention{Pinned: []entropy.JobID{pinned}}
-	policy.Retention.Set(entropy.RetentionRule{Jobs: entropy.Duration(30 * 24 * time.Hour)})
-	policy.Retention.Set(entropy.RetentionRule{Queue: "ci", Jobs: entropy.Duration(400 * 24 * time.Hour), Output: entropy.Duration(24 * time.Hour)})
+	policy.Retention = service.Retention{Pinned: []entropy.JobID{pinned}}
+	policy.Retention.Set(service.RetentionRule{Jobs: entropy.Duration(30 * 24 * time.Hour)})
+	policy.Retention.Set(service.RetentionRule{Queue: "ci", Jobs: entropy.Duration(400 * 24 * time.Hour), Output: entropy.Duration(24 * time.Hour)})
 	if _, err := c.SetPolicy(t.Context(), policy, entropy.Operation{}); err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +81,7 @@ func TestRetention(t *testing.T) {
 		t.Fatal(err)
 	}
 	later := time.Now().Add(31 * 24 * time.Hour)
-	var reports [3]entropy.PruneReport
+	var reports [3]service.PruneReport
 	for i := range reports {
 		if reports[i], err = fabric.PruneAt(t.Context(), control, later, i == 0); err != nil {
 			t.Fatal(err)
@@ -90,7 +93,7 @@ func TestRetention(t *testing.T) {
 		went.OutputBytes != int64(len("old\n")+len("ci\n")) || went.FileBytes != int64(len("old\n")) || went.Bytes != went.OutputBytes+went.FileBytes+went.CheckpointBytes {
 		t.Errorf("a dry run says that this would go:\n%+v\nThis went:\n%+v", would, went)
 	}
-	if again != (entropy.PruneReport{}) {
+	if again != (service.PruneReport{}) {
 		t.Errorf("a second run removes %+v", again)
 	}
 	s := control.Service()
@@ -139,11 +142,11 @@ func TestLeapRemovesNothing(t *testing.T) {
 		if why := fabric.LeapOf(c, leap); why == "" {
 			t.Skip("this machine's clock follows a time server: it is known to be right")
 		}
-		if _, err := c.Prune(t.Context(), entropy.PruneRequest{}); entropy.ErrorCode(err) != entropy.CodeConflict {
+		if _, err := c.Prune(t.Context(), service.PruneRequest{}); entropy.ErrorCode(err) != entropy.CodeConflict {
 			t.Errorf("it prunes after a leap of %s: %v", leap, err)
 		}
 	}
-	if _, err := c.Prune(t.Context(), entropy.PruneRequest{ClockIsRight: true, DryRun: true}); err != nil {
+	if _, err := c.Prune(t.Context(), service.PruneRequest{ClockIsRight: true, DryRun: true}); err != nil {
 		t.Error(err)
 	}
 	if why := fabric.Held(c); why != "" {
@@ -180,14 +183,14 @@ func TestWorkersConfirmTheClock(t *testing.T) {
 	}
 	beat := func(name string, unset time.Duration) {
 		t.Helper()
-		ctx := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleWorker, Name: name})
+		ctx := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleWorker, Name: name})
 		s := fabric.WorkerService(c)
-		reg, err := s.Register(ctx, entropy.Registration{Nonce: entropy.NewID(), BootID: "boot of " + name, SpoolID: "s", Slots: 1, KeyHash: "key of " + name})
+		reg, err := s.Register(ctx, jobs.Registration{Nonce: entropy.NewID(), BootID: "boot of " + name, SpoolID: "s", Slots: 1, KeyHash: "key of " + name})
 		if err == nil && !reg.Clocks {
 			t.Error("it does not ask for clocks")
 		}
 		if err == nil {
-			_, err = s.Heartbeat(ctx, entropy.Heartbeat{Incarnation: reg.Incarnation, Seq: 1, Clock: &entropy.ClockReading{At: time.Now(), Unset: entropy.Duration(unset)}})
+			_, err = s.Heartbeat(ctx, jobs.Heartbeat{Incarnation: reg.Incarnation, Seq: 1, Clock: &jobs.ClockReading{At: time.Now(), Unset: entropy.Duration(unset)}})
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -87,7 +88,7 @@ func TestPyTorchThroughCuts(t *testing.T) {
 	for i := range 20 {
 		// Wait for three checkpoints. The first may be old, and the second may have been saved before the last failure
 		// but uploaded after it. Only the third shows that the job is running.
-		var last entropy.Checkpoint
+		var last jobs.Checkpoint
 		var j *entropy.Job
 		for seen := 0; seen < 3; seen++ {
 			j = await("a new checkpoint", func(j *entropy.Job) bool { return latestCheckpoint(j).At.After(last.At) })
@@ -132,7 +133,7 @@ func uninterruptedWeights(t *testing.T, script string) string {
 	return string(weightsLine.Find(out))
 }
 
-func latestCheckpoint(j *entropy.Job) (c entropy.Checkpoint) {
+func latestCheckpoint(j *entropy.Job) (c jobs.Checkpoint) {
 	if from := j.ResumeFrom(); len(from) > 0 {
 		c = from[0]
 	}

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/job"
 )
 
@@ -12,7 +12,7 @@ import (
 func TestAttentionToRejectedSends(t *testing.T) {
 	picky := job.DefineActor[int, int]("picky")
 	l := newAgingLab(t, picky.Handle(func(*job.Turn, *int, int) (any, error) { return nil, job.Permanent(errors.New("no")) }))
-	check := func(sends int, want string) (found entropy.Concern) {
+	check := func(sends int, want string) (found service.Concern) {
 		t.Helper()
 		for range sends {
 			l.must(picky.Named("ann").Send(l.ctx, l.client, 1))
@@ -25,7 +25,7 @@ func TestAttentionToRejectedSends(t *testing.T) {
 		all, err := l.client.Attention(l.ctx)
 		l.must(err)
 		for _, c := range all.Concerns {
-			if c.Kind == entropy.ConcernFailed {
+			if c.Kind == service.ConcernFailed {
 				found = c
 			}
 		}
@@ -36,6 +36,6 @@ func TestAttentionToRejectedSends(t *testing.T) {
 	}
 	check(0, "")
 	c := check(2, "actors of kind picky rejected 2 messages, and no sender was told")
-	l.must(l.client.Dismiss(l.ctx, entropy.Dismissal{Key: c.Key, At: *c.At}))
+	l.must(l.client.Dismiss(l.ctx, service.Dismissal{Key: c.Key, At: *c.At}))
 	check(0, "")
 }

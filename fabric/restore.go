@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/fabric/internal/oldpair"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
@@ -35,7 +38,7 @@ type Restoration struct {
 	// Start is the position from which the restored journal continues.
 	Start entropy.Position `json:"-"`
 	// Tokens lists the tokens that are valid after the restore. It includes any that were revoked after the backup.
-	Tokens []entropy.TokenInfo `json:"valid_tokens,omitempty"`
+	Tokens []auth.TokenInfo `json:"valid_tokens,omitempty"`
 	// Held lists the --no-retry jobs that the control plane will hold; see [HeldByTakeover].
 	Held []entropy.JobID `json:"held,omitempty"`
 	// Started lists the --no-retry jobs that were running at the time of the backup. Each fails as lost unless its worker
@@ -86,8 +89,8 @@ func noteOldPair(ctx context.Context, conf *RestoreConfig, files *backup.Restore
 	for _, info := range append(all, files.Info) {
 		n.Add(info.Pair)
 	}
-	if pos, err := entropy.ParsePosition(files.Position); err == nil && len(n.Planes) > 0 {
-		files.Epoch = max(files.Epoch, pos.Epoch) + unseenFailovers*entropy.NextGeneration(0)
+	if pos, err := core.ParsePosition(files.Position); err == nil && len(n.Planes) > 0 {
+		files.Epoch = max(files.Epoch, pos.Epoch) + unseenFailovers*core.NextGeneration(0)
 	}
 	if at := n.Running(ctx); at != "" {
 		files.Warnings = append(files.Warnings, "the pair's control plane at "+at+" is still running, and may have newer data; "+
@@ -179,7 +182,7 @@ func (r *Restoration) describe(ctx context.Context, path string) (err error) {
 	r.OlderFormat = j.OlderFormat()
 	tokens, err := j.Tokens(ctx)
 	for _, t := range tokens {
-		if info := t.Info(time.Now()); info.State == entropy.TokenActive {
+		if info := t.Info(time.Now()); info.State == auth.TokenActive {
 			r.Tokens = append(r.Tokens, info)
 		}
 	}
@@ -193,13 +196,13 @@ func partlyRestored(dir string) bool {
 
 // restoreAlarms returns an alarm if the data directory was restored from a damaged backup. It returns another if
 // unknown workers are being refused after a restore or promotion, which may have lost the record of their joining.
-func (c *Control) restoreAlarms() (all []entropy.Alarm) {
+func (c *Control) restoreAlarms() (all []service.Alarm) {
 	if partlyRestored(c.cfg.DataDir) {
-		all = append(all, entropy.Alarm{Kind: alarms.PartlyRestored, Text: "the data directory was restored from a damaged backup",
+		all = append(all, service.Alarm{Kind: alarms.PartlyRestored, Text: "the data directory was restored from a damaged backup",
 			Hint: filepath.Join(c.cfg.DataDir, damageFile) + " lists the affected files, and removing it clears this alarm"})
 	}
-	if ids := c.auth.UnknownWorkers(); len(ids) > 0 && entropy.Generation(c.journal.Epoch()) > 0 {
-		all = append(all, entropy.Alarm{Kind: alarms.Unknown, Subject: strings.Trim(fmt.Sprint(ids), "[]"),
+	if ids := c.auth.UnknownWorkers(); len(ids) > 0 && core.Generation(c.journal.Epoch()) > 0 {
+		all = append(all, service.Alarm{Kind: alarms.Unknown, Subject: strings.Trim(fmt.Sprint(ids), "[]"),
 			Text: fmt.Sprintf("unknown workers are being refused: %v", ids),
 			Hint: "if they joined after the data from which this control plane was restored or promoted, " +
 				"restart each with a new token in --token-file; create one with: entropy token create --role join"})

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
@@ -91,11 +93,11 @@ func TestPromoteOvertakesWhatWasSeen(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	openQuiet(t, dir).Close()
-	seen := entropy.Position{Epoch: entropy.NextGeneration(entropy.NextGeneration(1))}
+	seen := entropy.Position{Epoch: core.NextGeneration(core.NextGeneration(1))}
 	if err := os.WriteFile(filepath.Join(dir, fabric.SupersededFile), []byte(seen.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if pos, err := fabric.Promote(t.Context(), dir); err != nil || entropy.Generation(pos.Epoch) != 3 {
+	if pos, err := fabric.Promote(t.Context(), dir); err != nil || core.Generation(pos.Epoch) != 3 {
 		t.Errorf("promoted to %s, %v", pos, err)
 	}
 }
@@ -146,7 +148,7 @@ func TestRestoreKeepsTheFormat(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if last, err := j.LastNumber(t.Context()); err != nil || last < 1_000_000 || entropy.Generation(j.Epoch()) != 1 {
+		if last, err := j.LastNumber(t.Context()); err != nil || last < 1_000_000 || core.Generation(j.Epoch()) != 1 {
 			t.Errorf("%s: epoch %d, last number %d, %v", release, j.Epoch(), last, err)
 		}
 		if err := j.Close(); err != nil {
@@ -235,10 +237,10 @@ func TestOldWorkerGetsOnlyItsJobs(t *testing.T) {
 	}
 	claim := func(labels map[string]string, want string, n int) {
 		t.Helper()
-		r, err := m.worker.Register(ctx, entropy.Registration{Nonce: entropy.NewID(), BootID: "boot", SpoolID: "spool", Slots: 20, KeyHash: "key", Labels: labels})
+		r, err := m.worker.Register(ctx, jobs.Registration{Nonce: entropy.NewID(), BootID: "boot", SpoolID: "spool", Slots: 20, KeyHash: "key", Labels: labels})
 		m.must(err)
 		for seq := uint64(1); n > 0; seq++ {
-			got, err := m.worker.Claim(ctx, entropy.ClaimRequest{Incarnation: r.Incarnation, ClaimSeq: seq, Want: 20})
+			got, err := m.worker.Claim(ctx, jobs.ClaimRequest{Incarnation: r.Incarnation, ClaimSeq: seq, Want: 20})
 			m.must(err)
 			for _, a := range got.Assignments {
 				if n--; !strings.HasPrefix(string(a.JobID), want) {
@@ -264,7 +266,7 @@ func TestOldWorkerGetsOnlyItsJobs(t *testing.T) {
 			t.Errorf("%s: %+v, %v", id, x, err)
 		}
 	}
-	claim(map[string]string{"arch": "amd64", entropy.LabelSecrets: "yes"}, "new-", 8)
+	claim(map[string]string{"arch": "amd64", jobs.LabelSecrets: "yes"}, "new-", 8)
 }
 
 // After a restore, the stream of anomalies is refilled from the ledger.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/retention"
 )
 
@@ -17,9 +17,9 @@ func FilesGoneBefore(dir string) (time.Time, error) { return retention.FilesGone
 
 // Prune starts removing expired data in the background; [Control.Pruned] reports the result. A dry run returns what
 // a prune would remove.
-func (c *Control) Prune(ctx context.Context, r entropy.PruneRequest) (entropy.PruneReport, error) {
+func (c *Control) Prune(ctx context.Context, r service.PruneRequest) (service.PruneReport, error) {
 	return c.retention.Prune(ctx, r)
 }
 
 // Pruned returns the report of the last prune, or a report that says a prune is in progress.
-func (c *Control) Pruned() entropy.PruneReport { return c.retention.Pruned() }
+func (c *Control) Pruned() service.PruneReport { return c.retention.Pruned() }

@@ -3,7 +3,7 @@ package fabric
 import (
 	"fmt"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/internal/files/datadir"
 	"github.com/entropy-fabric/entropy/internal/files/floor"
@@ -13,14 +13,14 @@ import (
 )
 
 // lowDiskAlarms returns an alarm for each disk, this plane's and its standby's, that is near its floor or below it.
-func (c *Control) lowDiskAlarms() (all []entropy.Alarm) {
+func (c *Control) lowDiskAlarms() (all []service.Alarm) {
 	advice := floor.Advice
 	if n := c.retention.Releasable(); n > 0 {
 		advice += "; " + floor.ReleaseAdvice(n)
 	}
 	add := func(subject, owner string, s *floor.Space) {
 		if s != nil && s.Low() {
-			all = append(all, entropy.Alarm{Kind: alarms.DiskLow, Subject: subject, Hint: advice,
+			all = append(all, service.Alarm{Kind: alarms.DiskLow, Subject: subject, Hint: advice,
 				Text: fmt.Sprintf("the %s is low on disk space: %s are free, and below %s uploads are refused and results wait on their workers",
 					owner, human.Size(s.Free), human.Size(s.Floor))})
 		}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -71,21 +73,21 @@ func TestRotatedToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	id := all[0].ID
-	_, err = oldClient.RotateToken(t.Context(), id, entropy.TokenRotation{Overlap: entropy.Duration(time.Millisecond)})
+	_, err = oldClient.RotateToken(t.Context(), id, auth.TokenRotation{Overlap: entropy.Duration(time.Millisecond)})
 	hinted(t, err, entropy.CodeInvalid)
-	_, err = oldClient.RotateToken(t.Context(), "nobody", entropy.TokenRotation{})
+	_, err = oldClient.RotateToken(t.Context(), "nobody", auth.TokenRotation{})
 	hinted(t, err, entropy.CodeNotFound)
-	lasting, err := oldClient.CreateToken(t.Context(), entropy.TokenSpec{Role: entropy.RoleAdmin}) // its overlap outlasts the test
+	lasting, err := oldClient.CreateToken(t.Context(), auth.TokenSpec{Role: core.RoleAdmin}) // its overlap outlasts the test
 	if err != nil {
 		t.Fatal(err)
 	}
-	lastingNext, err := oldClient.RotateToken(t.Context(), lasting.ID, entropy.TokenRotation{Overlap: entropy.Duration(time.Hour)})
+	lastingNext, err := oldClient.RotateToken(t.Context(), lasting.ID, auth.TokenRotation{Overlap: entropy.Duration(time.Hour)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = oldClient.RotateToken(t.Context(), lasting.ID, entropy.TokenRotation{})
+	_, err = oldClient.RotateToken(t.Context(), lasting.ID, auth.TokenRotation{})
 	hinted(t, err, entropy.CodeConflict)
-	next, err := oldClient.RotateToken(t.Context(), id, entropy.TokenRotation{Overlap: entropy.Duration(await.Scaled(8 * time.Second))})
+	next, err := oldClient.RotateToken(t.Context(), id, auth.TokenRotation{Overlap: entropy.Duration(await.Scaled(8 * time.Second))})
 	if err != nil || next.FormerUntil == nil || next.ID != id {
 		t.Fatalf("%+v %v", next, err)
 	}
@@ -106,7 +108,7 @@ func TestRotatedToken(t *testing.T) {
 	if hinted(t, err, entropy.CodeUnauthorized); !strings.Contains(err.Error(), "was rotated") {
 		t.Error(err)
 	}
-	again, err := newClient.RotateToken(t.Context(), id, entropy.TokenRotation{}) // the overlap is over
+	again, err := newClient.RotateToken(t.Context(), id, auth.TokenRotation{}) // the overlap is over
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,12 +130,12 @@ func TestRotationEndsOpenStreams(t *testing.T) {
 	t.Parallel()
 	c, _ := startControl(t, fabric.ControlConfig{})
 	admin := adminOf(t, c)
-	made, err := admin.CreateToken(t.Context(), entropy.TokenSpec{Role: entropy.RoleAdmin})
+	made, err := admin.CreateToken(t.Context(), auth.TokenSpec{Role: core.RoleAdmin})
 	if err != nil {
 		t.Fatal(err)
 	}
 	stream := follow(t, c, made.Token)
-	next, err := admin.RotateToken(t.Context(), made.ID, entropy.TokenRotation{Overlap: entropy.Duration(time.Second)})
+	next, err := admin.RotateToken(t.Context(), made.ID, auth.TokenRotation{Overlap: entropy.Duration(time.Second)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -28,7 +31,7 @@ func surprise(t *testing.T, c *fabric.Control, id, entity, channel string) {
 	attrs, _ := json.Marshal(map[string]any{"step": "send", "channel": channel, "bits": 21, "at": now, "bounded": true, "why": []string{"it is late"}})
 	e := entropy.Event{ID: id, TS: now, Type: "entropy.deviation", EntityID: entity, CorrelationID: "win:" + id, Source: entropy.Source{System: "entropy"}, Attrs: attrs}
 	body, _ := json.Marshal(&e)
-	if _, _, err := fabric.LedgerOf(c).Record(t.Context(), now, []entropy.Observation{{Event: e, Body: body, Origin: "analyzer"}}, nil); err != nil {
+	if _, _, err := fabric.LedgerOf(c).Record(t.Context(), now, []analysis.Observation{{Event: e, Body: body, Origin: "analyzer"}}, nil); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -141,7 +144,7 @@ func TestSurpriseBecomesAction(t *testing.T) {
 	if events[1].CausationID != "d1" || events[2].CausationID != "d1" {
 		t.Errorf("the causes are %q and %q", events[1].CausationID, events[2].CausationID)
 	}
-	ctx := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
+	ctx := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "test"})
 	jobs, err := c.Service().Jobs(ctx, entropy.JobFilter{})
 	if err != nil || len(jobs.Jobs) != 1 || jobs.Jobs[0].Spec.Name != "instead-of-a" {
 		t.Fatalf("%+v %v", jobs.Jobs, err)
@@ -153,11 +156,11 @@ func TestSurpriseBecomesAction(t *testing.T) {
 
 	surprise(t, c, "d2", "feed:b", "late")
 	untilTold("d2", []string{"entropy.deviation", "entropy.suggested", "action.requested"})
-	acts, err = c.Service().Actions(ctx, entropy.ActionFilter{States: []entropy.ActionState{entropy.ActionAwaiting}})
+	acts, err = c.Service().Actions(ctx, entropy.ActionFilter{States: []actions.ActionState{actions.ActionAwaiting}})
 	if err != nil || len(acts.Actions) != 1 {
 		t.Fatalf("%+v %v", acts.Actions, err)
 	}
-	if _, err := c.Service().SetAction(ctx, acts.Actions[0].ID, entropy.ActionApprove, entropy.Operation{ID: "op"}); err != nil {
+	if _, err := c.Service().SetAction(ctx, acts.Actions[0].ID, actions.ActionApprove, entropy.Operation{ID: "op"}); err != nil {
 		t.Fatal(err)
 	}
 	untilTold("d2", []string{"entropy.deviation", "entropy.suggested", "action.requested", "action.approved", "action.issued", "action.accepted", "action.started", "action.succeeded"})
@@ -175,11 +178,11 @@ func TestSurpriseBecomesAction(t *testing.T) {
 	}
 	defer client.CloseIdle()
 	all, err := client.Suggestions(t.Context(), entropy.SuggestionFilter{})
-	if err != nil || len(all) != 3 || all[0].State != entropy.SuggestionOpen || all[0].Benefit != "somebody knows" || all[2].Outcome != entropy.ActionSucceeded {
+	if err != nil || len(all) != 3 || all[0].State != analysis.SuggestionOpen || all[0].Benefit != "somebody knows" || all[2].Outcome != entropy.ActionSucceeded {
 		t.Fatalf("%+v %v", all, err)
 	}
 	s, err := client.AcceptSuggestion(t.Context(), all[0].ID)
-	if err != nil || s.State != entropy.SuggestionRequested {
+	if err != nil || s.State != analysis.SuggestionRequested {
 		t.Fatalf("%+v %v", s, err)
 	}
 	if a, err := client.Action(t.Context(), s.ActionID); err != nil || a.Principal == "producer:rules" || a.Spec.Command != "notify_supplier" {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/all"
 	"github.com/entropy-fabric/entropy/cluster/identity"
@@ -67,7 +68,7 @@ func replaceSecrets(v reflect.Value, replace func(string) string) {
 }
 
 // secretAlarms returns an alarm for each secret of the executors that this host cannot read.
-func (c *Control) secretAlarms() (missing []entropy.Alarm) {
+func (c *Control) secretAlarms() (missing []service.Alarm) {
 	for _, ref := range slices.Sorted(maps.Keys(c.secretChecks)) {
 		if err := c.secretChecks[ref](); err != nil {
 			a := alarms.New(alarms.SecretMissing, ref, "the secret %s, which notifications or executors need, is missing or unreadable", ref)
@@ -81,5 +82,5 @@ func (c *Control) secretAlarms() (missing []entropy.Alarm) {
 // inProcessWorkers implements the worker protocol for a worker in this process.
 type inProcessWorkers struct {
 	*actors.System
-	entropy.SecretWorkerService
+	service.SecretWorkerService
 }

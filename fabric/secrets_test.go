@@ -14,6 +14,9 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -75,7 +78,7 @@ func TestSecretsAreNowhere(t *testing.T) {
 
 	admin := clientOf(t, c, readFile(t, filepath.Join(c.DataDir(), fabric.AdminTokenFile)))
 	person := func(name string) *entropy.Client {
-		made, err := admin.CreateToken(ctx, entropy.TokenSpec{Role: entropy.RolePerson, Name: name, Level: entropy.RoleUser})
+		made, err := admin.CreateToken(ctx, auth.TokenSpec{Role: core.RolePerson, Name: name, Level: core.RoleUser})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +87,7 @@ func TestSecretsAreNowhere(t *testing.T) {
 	ann, bob := person("ann"), person("bob")
 	kept, filed := []byte("orchid-7f3a-kept\nline two \xff\xfe"), []byte("orchid-7f3a-filed")
 	hunt := wanted{[]byte("orchid-7f3a"), []byte(base64.StdEncoding.EncodeToString(kept)[:12])}
-	if _, err := ann.SetSecret(ctx, "hf", entropy.SecretValue{Value: kept}); err != nil {
+	if _, err := ann.SetSecret(ctx, "hf", auth.SecretValue{Value: kept}); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(filepath.Join(outside, "token"), filed, 0o600); err != nil {
@@ -145,7 +148,7 @@ func TestSecretsAreNowhere(t *testing.T) {
 	ended := func(id entropy.JobID) *entropy.Job {
 		t.Helper()
 		for {
-			js, err := ann.Wait(await.Context(t, await.Limit), []entropy.JobID{id}, entropy.MaxWait)
+			js, err := ann.Wait(await.Context(t, await.Limit), []entropy.JobID{id}, service.MaxWait)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -159,7 +162,7 @@ func TestSecretsAreNowhere(t *testing.T) {
 	}
 	look("after it")
 
-	if _, err := ann.SetSecret(ctx, "hf", entropy.SecretValue{Value: []byte("another")}); err != nil {
+	if _, err := ann.SetSecret(ctx, "hf", auth.SecretValue{Value: []byte("another")}); err != nil {
 		t.Fatal(err)
 	}
 	again, err := ann.Retry(ctx, id, entropy.Operation{})

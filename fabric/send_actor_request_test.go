@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
@@ -75,7 +77,7 @@ func TestSendActorKeysBelongToTheRequester(t *testing.T) {
 		both(who, true)
 	}
 	send("colleague", "", `"idempotency_key":"k",`, false)
-	rotated, err := l.root().RotateToken(ctx, l.tokens["shop"].ID, entropy.TokenRotation{})
+	rotated, err := l.root().RotateToken(ctx, l.tokens["shop"].ID, auth.TokenRotation{})
 	l.must(err)
 	l.as["shop"] = l.dial(rotated.Token)
 	both("shop", true)
@@ -100,8 +102,8 @@ func TestSendActorRepeatGetsALateReply(t *testing.T) {
 		return r.Action
 	}
 	ask := toAccount("ann", `,"wait":"10ms"`)
-	for _, a := range []entropy.ActionInfo{l.ends(l.accepted("shop", "ask", "", ask), entropy.ActionFailed), repeat("ask", ask)} {
-		if a.State != entropy.ActionFailed || !strings.Contains(a.Message, "message 1 is stored") || !strings.Contains(a.Message, "do not use a new key") {
+	for _, a := range []entropy.ActionInfo{l.ends(l.accepted("shop", "ask", "", ask), actions.ActionFailed), repeat("ask", ask)} {
+		if a.State != actions.ActionFailed || !strings.Contains(a.Message, "message 1 is stored") || !strings.Contains(a.Message, "do not use a new key") {
 			t.Errorf("an ask without a reply is %s: %s", a.State, a.Message)
 		}
 	}
@@ -112,8 +114,8 @@ func TestSendActorRepeatGetsALateReply(t *testing.T) {
 	})
 
 	unapproved := toAccount("ben", "") + `,"approval":true,"ttl_sec":1`
-	l.ends(l.accepted("shop", "send", "", unapproved), entropy.ActionFailed)
-	if a := repeat("send", unapproved); a.State != entropy.ActionFailed || l.received("ben") != 0 {
+	l.ends(l.accepted("shop", "send", "", unapproved), actions.ActionFailed)
+	if a := repeat("send", unapproved); a.State != actions.ActionFailed || l.received("ben") != 0 {
 		t.Errorf("the repeat of an expired send is %s", a.State)
 	}
 
@@ -125,7 +127,7 @@ func TestSendActorRepeatGetsALateReply(t *testing.T) {
 	await.Until(t, "the dead letter", func() bool {
 		page, err := l.as["operator"].DeadLetters(ctx, entropy.DeadLetterFilter{})
 		for _, d := range page.Letters {
-			if d.Reason == entropy.Unprocessable {
+			if d.Reason == actions.Unprocessable {
 				letter = d.ID
 			}
 		}

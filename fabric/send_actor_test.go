@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/local"
@@ -56,7 +59,7 @@ func newSendLab(t *testing.T, configure ...func(*fabric.ControlConfig)) sendLab 
 }
 
 func (l sendLab) addProducer(name string, commands ...string) {
-	made, err := l.root().CreateToken(l.t.Context(), entropy.TokenSpec{Role: entropy.RoleProducer, Name: name, Commands: commands})
+	made, err := l.root().CreateToken(l.t.Context(), auth.TokenSpec{Role: core.RoleProducer, Name: name, Commands: commands})
 	l.must(err)
 	l.tokens[name], l.as[name] = made, l.dial(made.Token)
 }
@@ -85,7 +88,7 @@ func (l sendLab) accepted(who, id, fields, attrs string) entropy.ActionID {
 }
 
 // ends waits for an action to end, and checks its state.
-func (l sendLab) ends(id entropy.ActionID, want entropy.ActionState) (a entropy.ActionInfo) {
+func (l sendLab) ends(id entropy.ActionID, want actions.ActionState) (a entropy.ActionInfo) {
 	l.t.Helper()
 	await.Until(l.t, "the end of action "+string(id), func() (ended bool) {
 		var err error
@@ -143,7 +146,7 @@ func TestSendActorRights(t *testing.T) {
 		t.Errorf("a message to the default tenant: %v", err)
 	}
 	for _, grant := range []string{"send_actor:blue", "send_actor:*/account", "send_actor:blue/*", "send_actor:blue/account/ann"} {
-		if _, err := l.root().CreateToken(ctx, entropy.TokenSpec{Role: entropy.RoleProducer, Commands: []string{grant}}); entropy.ErrorCode(err) != entropy.CodeInvalid {
+		if _, err := l.root().CreateToken(ctx, auth.TokenSpec{Role: core.RoleProducer, Commands: []string{grant}}); entropy.ErrorCode(err) != entropy.CodeInvalid {
 			t.Errorf("the grant %s: %v", grant, err)
 		}
 	}
@@ -156,8 +159,8 @@ func TestSendActorRights(t *testing.T) {
 	for _, who := range []string{"granted", "colleague"} {
 		id := l.accepted(who, "late-"+who, "", toAccount("late", "")+`,"approval":true`)
 		l.ok(l.root().RevokeToken(ctx, l.tokens[who].ID))
-		l.ok(l.as["admin"].SetAction(ctx, id, entropy.ActionApprove, entropy.Operation{}))
-		l.ends(id, entropy.ActionFailed)
+		l.ok(l.as["admin"].SetAction(ctx, id, actions.ActionApprove, entropy.Operation{}))
+		l.ends(id, actions.ActionFailed)
 	}
 	l.ok(l.request("owner", "dry", "", toAccount("late", "")+`,"dry_run":true`))
 	if l.ends("dry", entropy.ActionSucceeded); l.received("late") != 0 {
@@ -170,17 +173,17 @@ func TestSendActorReplayKeepsItsKey(t *testing.T) {
 	l, ctx := newSendLab(t), t.Context()
 	l.addProducer("shop", "send_actor:blue/account", "for_each")
 	l.addProducer("rival", "send_actor:blue/account")
-	replay := func(id entropy.ActionID, want entropy.ActionState) entropy.ActionInfo {
+	replay := func(id entropy.ActionID, want actions.ActionState) entropy.ActionInfo {
 		r, err := l.as["operator"].ReplayDeadLetter(ctx, string(id), entropy.Operation{})
 		l.must(err)
 		return l.ends(r.Action.ID, want)
 	}
 	ask := toAccount("ann", `,"wait":"10ms"`)
-	first := l.ends(l.accepted("shop", "ask", "", ask), entropy.ActionFailed).ID
-	second := replay(replay(first, entropy.ActionFailed).ID, entropy.ActionFailed)
-	each := l.ends(l.accepted("shop", "each", "", forEach(ask)), entropy.ActionFailed).ID
-	again := replay(replay(each, entropy.ActionFailed).ID, entropy.ActionFailed)
-	replay(entropy.EachID(again.ID, "site:1"), entropy.ActionFailed)
+	first := l.ends(l.accepted("shop", "ask", "", ask), actions.ActionFailed).ID
+	second := replay(replay(first, actions.ActionFailed).ID, actions.ActionFailed)
+	each := l.ends(l.accepted("shop", "each", "", forEach(ask)), actions.ActionFailed).ID
+	again := replay(replay(each, actions.ActionFailed).ID, actions.ActionFailed)
+	replay(actions.EachID(again.ID, "site:1"), actions.ActionFailed)
 	if n := l.received("ann"); n != 2 {
 		t.Errorf("two actions and their replays stored %d messages", n)
 	}
@@ -200,7 +203,7 @@ func TestSendActorReplayKeepsItsKey(t *testing.T) {
 		}
 	}
 	claim := l.accepted("rival", "claim", `"entropy_replay_of":"`+string(first)+`",`, ask)
-	if a := l.ends(claim, entropy.ActionFailed); !strings.Contains(string(a.Result), `"number":3`) {
+	if a := l.ends(claim, actions.ActionFailed); !strings.Contains(string(a.Result), `"number":3`) {
 		t.Errorf("a producer that names another action gets %s", a.Result)
 	}
 	if r, err := l.request("rival", string(last.ID), "", ask); err != nil || r.Duplicate {
@@ -231,7 +234,7 @@ func TestSendActorWaitsApart(t *testing.T) {
 	if _, event, _ := p.next(); !strings.Contains(event, `"rejected":"no funds"`) || !strings.Contains(event, `"kind":"actor_rejected"`) {
 		t.Errorf("the producer is told %s", event)
 	}
-	l.ends(ids[0], entropy.ActionFailed)
+	l.ends(ids[0], actions.ActionFailed)
 	if _, err := l.as["admin"].DeadLetter(t.Context(), string(ids[0])); entropy.ErrorCode(err) != entropy.CodeNotFound {
 		t.Errorf("a rejection has a dead letter: %v", err)
 	}
@@ -271,7 +274,7 @@ func TestOwnCommandNamedSendActor(t *testing.T) {
 	})
 	t.Run("external", func(t *testing.T) {
 		l := newSendLab(t)
-		made := token(t, l.control, entropy.TokenSpec{Role: entropy.RoleExecutor, Name: "agency", Commands: []string{"send_actor"}})
+		made := token(t, l.control, auth.TokenSpec{Role: core.RoleExecutor, Name: "agency", Commands: []string{"send_actor"}})
 		x := executor.New(executor.Config{Name: "agency", URL: l.control.BusURL(), User: "agency", Password: made.Token, Logger: testLogger()})
 		x.Handle("send_actor", func(context.Context, *executor.Task) (any, error) { return "sent", nil })
 		var running sync.WaitGroup
@@ -286,8 +289,8 @@ func TestSendActorCancelEndsTheWait(t *testing.T) {
 	l := newSendLab(t)
 	id := l.accepted("owner", "ask", "", toAccount("ann", `,"wait":"10m"`)+`,"heartbeat_sec":6`)
 	await.Until(t, "the ask is stored", func() bool { return l.received("ann") == 1 })
-	l.ok(l.as["owner"].SetAction(t.Context(), id, entropy.ActionCancel, entropy.Operation{}))
-	if a := l.ends(id, entropy.ActionCanceled); !strings.Contains(a.Message, "message 1 is stored") {
+	l.ok(l.as["owner"].SetAction(t.Context(), id, actions.ActionCancel, entropy.Operation{}))
+	if a := l.ends(id, actions.ActionCanceled); !strings.Contains(a.Message, "message 1 is stored") {
 		t.Errorf("the canceled ask says %q", a.Message)
 	}
 }

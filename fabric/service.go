@@ -8,25 +8,25 @@ import (
 	"github.com/entropy-fabric/entropy/actors"
 )
 
-// service extends the actors' service with data from the other parts of the control plane.
-type service struct {
+// controlService extends the actors' service with data from the other parts of the control plane.
+type controlService struct {
 	*actors.System
 	control *Control
 }
 
 // Workers implements [entropy.Service].
-func (s service) Workers(ctx context.Context) ([]entropy.WorkerInfo, error) {
+func (s controlService) Workers(ctx context.Context) ([]entropy.WorkerInfo, error) {
 	return s.control.analysis.Workers(ctx)
 }
 
 // Job implements [entropy.Service].
-func (s service) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
+func (s controlService) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
 	j, err := s.control.analysis.Job(ctx, id)
 	return s.control.activity.Describe(j), err
 }
 
 // Jobs implements [entropy.Service]. It adds time estimates and current activity to each job.
-func (s service) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error) {
+func (s controlService) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error) {
 	page, err := s.System.Jobs(ctx, f)
 	for i, j := range page.Jobs {
 		page.Jobs[i] = s.control.listed(ctx, j, i)
@@ -40,7 +40,7 @@ func (c *Control) listed(ctx context.Context, j *entropy.Job, n int) *entropy.Jo
 }
 
 // Explain implements [entropy.Service].
-func (s service) Explain(ctx context.Context, id entropy.JobID) (entropy.Explanation, error) {
+func (s controlService) Explain(ctx context.Context, id entropy.JobID) (entropy.Explanation, error) {
 	x, err := s.control.analysis.Explain(ctx, id)
 	x.Notes = append(x.Notes, s.control.activity.Notes(id)...)
 	return x, err
@@ -48,7 +48,7 @@ func (s service) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 
 // SetPolicy implements [entropy.Service]. If the retention rules change while the disk is full, it first releases some
 // reserved space, so that the new rules can be recorded.
-func (s service) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Operation) (entropy.Policy, error) {
+func (s controlService) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Operation) (entropy.Policy, error) {
 	if now, err := s.Policy(ctx); err == nil && !reflect.DeepEqual(now.Retention, p.Retention) {
 		s.control.retention.MakeRoomForPolicy()
 	}

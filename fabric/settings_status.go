@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/rights"
 	"github.com/entropy-fabric/entropy/internal/settings"
@@ -19,7 +21,7 @@ func (s *clusterSettings) addStatus(ctx context.Context, st *entropy.Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	const details = "entropy status shows admins the error; correct it, and restart the control plane"
-	dir, admin := absolute(s.own.DataDir), rights.IsAdmin(entropy.PrincipalFrom(ctx))
+	dir, admin := absolute(s.own.DataDir), rights.IsAdmin(core.PrincipalFrom(ctx))
 	alarms.Add(st, s.storageAlarms()...)
 	if stored, err := settings.Read(dir); err == nil && s.unsaved == nil { // a pair also stores the witness that its standby names
 		s.doc.Settings[settings.Witness] = stored.Settings[settings.Witness]
@@ -32,7 +34,7 @@ func (s *clusterSettings) addStatus(ctx context.Context, st *entropy.Status) {
 			paused, text = append(paused, name), text+", paused"
 		}
 		report := func(err error, problem, hint string) {
-			alarms.Add(st, entropy.Alarm{Kind: alarms.SettingInvalid, Subject: name, Text: problem, Hint: hint})
+			alarms.Add(st, service.Alarm{Kind: alarms.SettingInvalid, Subject: name, Text: problem, Hint: hint})
 			if admin {
 				text += "; error: " + describeProblem(err)
 			}
@@ -55,7 +57,7 @@ func (s *clusterSettings) addStatus(ctx context.Context, st *entropy.Status) {
 	}
 	if s.rehearsal.Active() {
 		paused = append(paused, "discovery by workers and logins")
-		alarms.Add(st, entropy.Alarm{Kind: alarms.SettingsPaused, Text: "paused since the restore, which may be a rehearsal: " + settings.Describe(paused),
+		alarms.Add(st, service.Alarm{Kind: alarms.SettingsPaused, Text: "paused since the restore, which may be a rehearsal: " + settings.Describe(paused),
 			Hint: "if this control plane replaces the old one, run on its host, with sudo for a service: " + settings.ConfirmCommand(dir)})
 	}
 }
@@ -78,16 +80,16 @@ func (s *clusterSettings) origin(name string) string {
 }
 
 // storageAlarms reports settings that are damaged, or that still cannot be stored after another attempt.
-func (s *clusterSettings) storageAlarms() []entropy.Alarm {
+func (s *clusterSettings) storageAlarms() []service.Alarm {
 	if s.unsaved != nil {
 		if s.save(); s.unsaved != nil {
-			return []entropy.Alarm{alarms.New(alarms.SettingInvalid, "", "a standby or a restore would not inherit the settings: %v", s.unsaved)}
+			return []service.Alarm{alarms.New(alarms.SettingInvalid, "", "a standby or a restore would not inherit the settings: %v", s.unsaved)}
 		}
 	}
 	damaged := filepath.Join(s.own.DataDir, settings.DamagedFile)
 	if _, err := os.Stat(damaged); err != nil {
 		return nil
 	}
-	return []entropy.Alarm{{Kind: alarms.SettingInvalid, Text: "the stored settings were damaged, so only this control plane's own flags are in force",
+	return []service.Alarm{{Kind: alarms.SettingInvalid, Text: "the stored settings were damaged, so only this control plane's own flags are in force",
 		Hint: "restart it with the flags that it had inherited, and remove " + damaged}}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -55,7 +56,7 @@ func threeHosts(t *testing.T) *hosts {
 		h.workerOn(name)
 	}
 	h.await(20*time.Second, "not all workers are there", func() bool {
-		return h.state("w1") == entropy.WorkerAlive && h.state("w2") == entropy.WorkerAlive && h.state("w3") == entropy.WorkerAlive
+		return h.state("w1") == jobs.WorkerAlive && h.state("w2") == jobs.WorkerAlive && h.state("w3") == jobs.WorkerAlive
 	})
 	c := h.client()
 	policy, err := c.Policy(t.Context())
@@ -76,7 +77,7 @@ func (h *hosts) ring(nodes entropy.Nodes) (id entropy.JobID, open func()) {
 	gate := h.path("gate")
 	testenv.Program(h.t, "python3")
 	spec := entropy.JobSpec{Command: []string{"python3", "-c", gatedRing, fmt.Sprint(ringRounds)}, Nodes: &nodes, Checkpoint: &entropy.CheckpointPolicy{},
-		Env: map[string]string{"EXAMPLE": h.dir, "GATE": gate, "PYTHONDONTWRITEBYTECODE": "1"}, Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}}
+		Env: map[string]string{"EXAMPLE": h.dir, "GATE": gate, "PYTHONDONTWRITEBYTECODE": "1"}, Disconnect: entropy.Disconnect{Worker: jobs.DisconnectStop}}
 	return h.submit(h.client(), spec), func() {
 		if err := os.WriteFile(gate, nil, 0o644); err != nil {
 			h.t.Error(err)
@@ -130,7 +131,7 @@ func TestRingShrinksAndGrows(t *testing.T) {
 	h.all["w2"].Cut()
 	j := h.until(c, id, "two members", inThird(2))
 	for _, m := range j.Attempts[0].Members {
-		if want := map[bool]entropy.AttemptEnd{true: entropy.EndLost, false: entropy.EndPreempted}[m.WorkerID == "w2"]; m.End != want {
+		if want := map[bool]jobs.AttemptEnd{true: entropy.EndLost, false: jobs.EndPreempted}[m.WorkerID == "w2"]; m.End != want {
 			t.Errorf("the member on %s ended %s: %s", m.WorkerID, m.End, m.Message)
 		}
 	}

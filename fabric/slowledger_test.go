@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
@@ -31,13 +33,13 @@ func TestLeaseOutlastsASlowLedger(t *testing.T) {
 		succeed(err)
 		_, err = c.Service().Submit(t.Context(), []entropy.Submission{{ID: "a", Spec: entropy.JobSpec{Command: []string{"true"}}}})
 		succeed(err)
-		ctx := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleWorker, Name: "w", KeyHash: "key"})
+		ctx := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleWorker, Name: "w", KeyHash: "key"})
 		workers := fabric.WorkerService(c)
-		w, err := workers.Register(ctx, entropy.Registration{KeyHash: "key", BootID: "boot", SpoolID: "spool", Hostname: "w", Slots: 1, Nonce: entropy.NewID()})
+		w, err := workers.Register(ctx, jobs.Registration{KeyHash: "key", BootID: "boot", SpoolID: "spool", Hostname: "w", Slots: 1, Nonce: entropy.NewID()})
 		succeed(err)
-		claim, err := workers.Claim(ctx, entropy.ClaimRequest{Incarnation: w.Incarnation, ClaimSeq: 1, Want: 1, Wait: entropy.Duration(time.Second)})
+		claim, err := workers.Claim(ctx, jobs.ClaimRequest{Incarnation: w.Incarnation, ClaimSeq: 1, Want: 1, Wait: entropy.Duration(time.Second)})
 		succeed(err)
-		_, err = workers.Ack(ctx, entropy.AckRequest{Incarnation: w.Incarnation, Items: []entropy.Held{{JobID: "a", AssignmentID: claim.Assignments[0].AssignmentID}}})
+		_, err = workers.Ack(ctx, jobs.AckRequest{Incarnation: w.Incarnation, Items: []entropy.Held{{JobID: "a", AssignmentID: claim.Assignments[0].AssignmentID}}})
 		succeed(err)
 		c.Close()
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/internal/failover/replica"
@@ -244,7 +245,7 @@ func reportStandby(ctx context.Context, client *entropy.Client, stored <-chan st
 			return
 		}
 		// An older control plane has no such route. Other errors are ignored, because more reports follow.
-		if err := client.ReportStandby(ctx, entropy.StandbyReport{Host: host}); entropy.ErrorCode(err) == entropy.CodeNotFound ||
+		if err := client.ReportStandby(ctx, core.StandbyReport{Host: host}); entropy.ErrorCode(err) == entropy.CodeNotFound ||
 			retry.Sleep(ctx, 2*time.Second) != nil {
 			return
 		}

@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -87,7 +89,7 @@ func TestStandbyTakesOver(t *testing.T) {
 		t.Fatal(err)
 	}
 	for have := uint64(0); have < status.Seq; {
-		pos, err := entropy.ParsePosition(await.Value(t, "the copy to have all", commits).Position)
+		pos, err := core.ParsePosition(await.Value(t, "the copy to have all", commits).Position)
 		if have = pos.Seq; err != nil {
 			t.Fatal(err)
 		}
@@ -109,7 +111,7 @@ func TestStandbyTakesOver(t *testing.T) {
 	})
 	stopFirst()
 	cl.CloseIdle()
-	if s, err := cl.Status(t.Context()); err != nil || s.Jobs[entropy.Pending] != 200 || entropy.Generation(s.Epoch) != 1 {
+	if s, err := cl.Status(t.Context()); err != nil || s.Jobs[entropy.Pending] != 200 || core.Generation(s.Epoch) != 1 {
 		t.Errorf("the standby has %v at epoch %d, %v", s.Jobs, s.Epoch, err)
 	}
 }
@@ -160,7 +162,7 @@ func TestFenceCarriesNoCredential(t *testing.T) {
 		t.Errorf("its own fence: %v", err)
 	}
 	for _, proof := range []string{f.Proof, ""} {
-		if err := cl.Fence(t.Context(), entropy.Fence{Epoch: entropy.NextGeneration(f.Epoch), Proof: proof}); entropy.ErrorCode(err) != entropy.CodeForbidden {
+		if err := cl.Fence(t.Context(), entropy.Fence{Epoch: core.NextGeneration(f.Epoch), Proof: proof}); entropy.ErrorCode(err) != entropy.CodeForbidden {
 			t.Errorf("a later epoch with the proof %q: %v", proof, err)
 		}
 	}
@@ -228,7 +230,7 @@ func TestJoinPairRetriesAConflict(t *testing.T) {
 	var joins atomic.Int32
 	control := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		w.Header().Set(entropy.HeaderAPI, "1")
+		w.Header().Set(service.HeaderAPI, "1")
 		switch {
 		case r.URL.Path != "/v1/standby/join":
 			json.NewEncoder(w).Encode(entropy.Status{ClusterID: "lab"})
@@ -236,7 +238,7 @@ func TestJoinPairRetriesAConflict(t *testing.T) {
 			w.WriteHeader(http.StatusConflict)
 			json.NewEncoder(w).Encode(map[string]any{"error": entropy.Errorf(entropy.CodeConflict, "already has a standby")})
 		default:
-			json.NewEncoder(w).Encode(entropy.StandbyInvitation{ID: "pair", Secret: make([]byte, 32)})
+			json.NewEncoder(w).Encode(core.StandbyInvitation{ID: "pair", Secret: make([]byte, 32)})
 		}
 	}))
 	defer control.Close()

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/cluster/telemetry"
 	"github.com/entropy-fabric/entropy/fabric/internal/problems"
@@ -23,7 +25,7 @@ const lateAfter = 2 * time.Minute
 const refusedAfter = 20 * time.Second
 
 // Status implements [entropy.Service].
-func (s service) Status(ctx context.Context) (entropy.Status, error) {
+func (s controlService) Status(ctx context.Context) (entropy.Status, error) {
 	c := s.control
 	st, err := c.system.Status(ctx)
 	if err != nil {
@@ -42,7 +44,7 @@ func (s service) Status(ctx context.Context) (entropy.Status, error) {
 		alarms.Add(&st, alarms.New(alarms.LedgerUnreadable, "", "cannot read the ledger: %v", err))
 	}
 	unwritable := c.addStorageStatus(&st)
-	if entropy.PrincipalFrom(ctx).Within() == "" {
+	if core.PrincipalFrom(ctx).Within() == "" {
 		st.ActorHistory = c.retention.ActorHistory(ctx, retention.LargeHistory)
 	}
 	c.backups.addStatus(&st)
@@ -61,12 +63,12 @@ func (s service) Status(ctx context.Context) (entropy.Status, error) {
 }
 
 // alarmSource returns the alarms of one part that the caller may see.
-type alarmSource func(context.Context) []entropy.Alarm
+type alarmSource func(context.Context) []service.Alarm
 
 // openProblems creates the list of open problems, and collects the parts that add nothing but alarms to the status.
 func (c *Control) openProblems(context.Context) error {
-	forAll := func(f func() []entropy.Alarm) alarmSource {
-		return func(context.Context) []entropy.Alarm { return f() }
+	forAll := func(f func() []service.Alarm) alarmSource {
+		return func(context.Context) []service.Alarm { return f() }
 	}
 	c.alarmSources = []alarmSource{c.listenAlarms, forAll(c.analysis.ClickHouseAlarms), forAll(c.restoreAlarms), forAll(c.keptAlarms),
 		c.analysis.HealingAlarms, c.analysis.SourceAlarms, c.notifier.Alarms, c.approvalAlarms}
@@ -75,7 +77,7 @@ func (c *Control) openProblems(context.Context) error {
 	return nil
 }
 
-func (c *Control) approvalAlarms(ctx context.Context) (all []entropy.Alarm) {
+func (c *Control) approvalAlarms(ctx context.Context) (all []service.Alarm) {
 	for _, asker := range c.askers {
 		all = append(all, asker.Alarms(ctx)...)
 	}
@@ -94,7 +96,7 @@ func (c *Control) addStorageStatus(st *entropy.Status) (unwritable bool) {
 		alarms.Add(st, disk...)
 	}
 	for _, r := range c.Outbox() {
-		st.Relays = append(st.Relays, entropy.RelayStatus{Sink: r.Name, Lag: r.Lag, LagSeconds: r.LagFor.Seconds(), Problem: r.Problem})
+		st.Relays = append(st.Relays, service.RelayStatus{Sink: r.Name, Lag: r.Lag, LagSeconds: r.LagFor.Seconds(), Problem: r.Problem})
 		if (r.LagFor > lateAfter || r.LagFor > refusedAfter && r.Problem != "") && !unwritable {
 			alarms.Add(st, alarms.New(alarms.SinkBehind, r.Name, "the %s is %s behind the journal: %s",
 				r.Name, r.LagFor.Round(time.Second), cmp.Or(r.Problem, "events arrive faster than it can accept them")))
@@ -107,7 +109,7 @@ func (c *Control) addStorageStatus(st *entropy.Status) (unwritable bool) {
 	}
 	if err := c.journal.Damage(); err != nil {
 		e := entropy.AsError(err)
-		alarms.Add(st, entropy.Alarm{Kind: alarms.JournalDamaged, Text: e.Message, Hint: e.Hint})
+		alarms.Add(st, service.Alarm{Kind: alarms.JournalDamaged, Text: e.Message, Hint: e.Hint})
 	}
 	alarms.Add(st, c.analysis.DamageAlarms()...)
 	alarms.Add(st, c.retention.ClockAlarms()...)
@@ -115,12 +117,12 @@ func (c *Control) addStorageStatus(st *entropy.Status) (unwritable bool) {
 }
 
 // busStatus returns the state of a bus in the form that the API reports.
-func busStatus(ctx context.Context, of *bus.Bus) *entropy.BusStatus {
+func busStatus(ctx context.Context, of *bus.Bus) *service.BusStatus {
 	b := of.Status(ctx)
-	st := &entropy.BusStatus{Embedded: b.Embedded, Address: b.Address, Version: b.Version, Connected: b.Connected, Since: b.Since, Problem: b.Problem,
-		Bytes: b.Bytes, MaxBytes: b.MaxBytes, Streams: []entropy.StreamStatus{}}
+	st := &service.BusStatus{Embedded: b.Embedded, Address: b.Address, Version: b.Version, Connected: b.Connected, Since: b.Since, Problem: b.Problem,
+		Bytes: b.Bytes, MaxBytes: b.MaxBytes, Streams: []service.StreamStatus{}}
 	for _, s := range b.Streams {
-		st.Streams = append(st.Streams, entropy.StreamStatus{Name: s.Name, Messages: s.Messages, Bytes: s.Bytes, MaxBytes: s.MaxBytes,
+		st.Streams = append(st.Streams, service.StreamStatus{Name: s.Name, Messages: s.Messages, Bytes: s.Bytes, MaxBytes: s.MaxBytes,
 			Replicas: s.Replicas, Rebuilding: s.Rebuilding})
 	}
 	return st

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/pages"
@@ -18,7 +19,7 @@ import (
 // wantWeighed compares the recorded disk usage with the stored files of every job.
 func (m *model) wantWeighed() {
 	ctx, s, store := m.t.Context(), m.control.Service(), fabric.StoreOf(m.control)
-	var want entropy.DiskUsage
+	var want service.DiskUsage
 	counted := map[string]bool{}
 	count := func(sum *int64, hash string) {
 		if size, _ := store.Size(hash); !counted[hash] {
@@ -56,7 +57,7 @@ func TestStorageModel(t *testing.T) {
 	testenv.Integration(t)
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	m, ctx, dir := newModel(t, *modelSeed, t.TempDir(), ""), t.Context(), t.TempDir()
-	m.putRule(entropy.RetentionRule{Jobs: entropy.Duration(10 * oneDay), Output: entropy.Duration(oneDay), Files: entropy.Duration(3 * oneDay)})
+	m.putRule(service.RetentionRule{Jobs: entropy.Duration(10 * oneDay), Output: entropy.Duration(oneDay), Files: entropy.Duration(3 * oneDay)})
 	m.must(os.WriteFile(dir+"/shared", make([]byte, 2<<20), 0o644))
 	ship := func() {
 		m.must(os.WriteFile(dir+"/code", make([]byte, m.rand.IntN(3)), 0o644))

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 )
 
@@ -15,13 +17,13 @@ func TestStorageAfterPruneAndRestore(t *testing.T) {
 	m, ctx := newModel(t, 1, t.TempDir(), t.TempDir()), t.Context()
 	p, err := m.control.Service().Policy(ctx)
 	m.must(err)
-	limit := entropy.TenantPolicy{Weight: 1, MaxDisk: 1000 * entropy.Unit}
-	p.Tenants = map[string]entropy.TenantPolicy{"alice": limit, "bob": limit}
+	limit := service.TenantPolicy{Weight: 1, MaxDisk: 1000 * entropy.Unit}
+	p.Tenants = map[string]service.TenantPolicy{"alice": limit, "bob": limit}
 	_, err = m.control.Service().SetPolicy(ctx, p, entropy.Operation{})
 	m.must(err)
 	fill := func(tenant string) {
 		m.must(m.hold(asUser(ctx, tenant), "box", entropy.JobSpec{Actor: true}))
-		_, err := m.control.Service().(entropy.ActorService).Send(ctx, "box", entropy.Outgoing{Body: []byte(strings.Repeat("1", 1000-256))})
+		_, err := m.control.Service().(jobs.ActorService).Send(ctx, "box", jobs.Outgoing{Body: []byte(strings.Repeat("1", 1000-256))})
 		m.must(err)
 		_, err = m.control.Service().Cancel(ctx, "box", entropy.Operation{})
 		m.must(err)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
@@ -87,12 +88,12 @@ func resumeStoredWorkers(t *testing.T, c *entropy.Client) {
 		mode   entropy.WorkerMode
 		stays  string
 	}{
-		{"drain-evacuate", entropy.WorkerResume, ""},
+		{"drain-evacuate", jobs.WorkerResume, ""},
 		{"evacuate-drain", evacuation.End, "drain"},
 		{"drain-evacuate-resume", evacuation.End, "drain"},
-		{"drain-evacuate-resume", entropy.WorkerResume, ""},
-		{"quarantine-evacuate", entropy.WorkerResume, "quarantine"},
-		{"quarantine-evacuate", entropy.WorkerResume, ""},
+		{"drain-evacuate-resume", jobs.WorkerResume, ""},
+		{"quarantine-evacuate", jobs.WorkerResume, "quarantine"},
+		{"quarantine-evacuate", jobs.WorkerResume, ""},
 	} {
 		w, err := c.SetWorker(t.Context(), step.worker, step.mode, entropy.Operation{})
 		if err != nil || w.EvacuateBy != nil || w.Reason != step.stays || w.Draining != (step.stays != "") || w.Quarantined != (step.stays == "quarantine") {

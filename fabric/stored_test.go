@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/failover/link"
 	"github.com/entropy-fabric/entropy/internal/failover/plane"
@@ -51,14 +53,14 @@ func TestOpensWhatWasStored(t *testing.T) {
 					t.Errorf("job %s is %+v, was %+v", was.ID, j, was)
 				}
 			}
-			var actions []entropy.Action
+			var actions []actions.Action
 			readStored(t, release.Name(), "actions.json", &actions)
 			for i := range actions {
 				if a, err := s.Action(t.Context(), actions[i].ID); err != nil || actions[i].State.Terminal() && a.State != actions[i].State {
 					t.Errorf("action %s: %+v, %v; it was %s", actions[i].ID, a, err, actions[i].State)
 				}
 			}
-			var schedules []entropy.Schedule
+			var schedules []schedules.Schedule
 			readStored(t, release.Name(), "schedules.json", &schedules)
 			for i := range schedules {
 				if got, err := s.Schedule(t.Context(), schedules[i].Name, 0); err != nil || got.Cron != schedules[i].Cron || got.Zone != schedules[i].Zone {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -96,15 +97,15 @@ func continueStoredWork(t *testing.T, release string) *testbed.Bed {
 // checkStoredSteps compares the ledger's counts with the release's listing.
 func checkStoredSteps(t *testing.T, c *entropy.Client, release string) {
 	t.Helper()
-	var listed []entropy.StepCounts
+	var listed []analysis.StepCounts
 	readStored(t, release, "steps.json", &listed)
-	steps, err := c.Steps(t.Context(), entropy.StepFilter{})
+	steps, err := c.Steps(t.Context(), analysis.StepFilter{})
 	if err != nil || len(listed) == 0 {
 		t.Fatalf("%d steps were listed: %v", len(listed), err)
 	}
 	for _, was := range listed {
 		// Entropy's own events may have been added since the start, but imported ones not.
-		kept := func(is entropy.StepCounts) bool {
+		kept := func(is analysis.StepCounts) bool {
 			return reflect.DeepEqual(is, was) || strings.HasSuffix(was.Entity, ":*") && is.Entity == was.Entity && is.Step == was.Step && is.N > was.N
 		}
 		if !slices.ContainsFunc(steps, kept) {

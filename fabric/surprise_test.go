@@ -13,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/generate"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -183,11 +184,11 @@ func checkSurprises(t *testing.T, s entropy.EntropyService) {
 	if _, err := s.Predict(ctx, "no/such"); entropy.ErrorCode(err) != entropy.CodeNotFound {
 		t.Errorf("a case that is not: %v", err)
 	}
-	effect, err := s.EntropyEffect(ctx, entropy.EffectQuery{At: time.Date(2026, 1, 16, 12, 0, 0, 0, time.UTC), Kinds: []string{"supplier"}, Before: 48 * time.Hour, After: 12 * time.Hour})
+	effect, err := s.EntropyEffect(ctx, analysis.EffectQuery{At: time.Date(2026, 1, 16, 12, 0, 0, 0, time.UTC), Kinds: []string{"supplier"}, Before: 48 * time.Hour, After: 12 * time.Hour})
 	if err != nil || effect.EventsBefore < 1000 || effect.EventsAfter < 100 || effect.Before <= 0 {
 		t.Errorf("before and after: %+v, %v", effect, err)
 	}
-	for _, bad := range []entropy.EffectQuery{{}, {At: time.Now(), Before: -time.Hour}, {At: time.Now(), After: 1000 * time.Hour}} {
+	for _, bad := range []analysis.EffectQuery{{}, {At: time.Now(), Before: -time.Hour}, {At: time.Now(), After: 1000 * time.Hour}} {
 		if _, err := s.EntropyEffect(ctx, bad); entropy.ErrorCode(err) != entropy.CodeInvalid {
 			t.Errorf("%+v: %v", bad, err)
 		}
@@ -273,13 +274,13 @@ func TestFindingsOnTheBus(t *testing.T) {
 	go func() {
 		consumed <- c.Bus().Consume(ctx, bus.StreamEntropy, "test", "", func(_ context.Context, m bus.Message) bus.Disposition {
 			var e entropy.Event
-			if json.Unmarshal(m.Data, &e) != nil || m.Header["Nats-Msg-Id"][0] != e.ID || m.Header["ce-id"][0] != e.ID || e.Type == entropy.EntropyStarted {
+			if json.Unmarshal(m.Data, &e) != nil || m.Header["Nats-Msg-Id"][0] != e.ID || m.Header["ce-id"][0] != e.ID || e.Type == analysis.EntropyStarted {
 				t.Errorf("%s: %s", m.Subject, m.Data)
 			}
-			if e.Type == entropy.EntropyDeviation && m.Subject != "entropy.deviation.supplier" {
+			if e.Type == analysis.EntropyDeviation && m.Subject != "entropy.deviation.supplier" {
 				t.Errorf("on %s", m.Subject)
 			}
-			if e.Type == entropy.EntropyDeviation || e.Type == entropy.EntropyRecovered {
+			if e.Type == analysis.EntropyDeviation || e.Type == analysis.EntropyRecovered {
 				mu.Lock()
 				got[e.ID+" "+e.IdempotencyKey]++
 				mu.Unlock()

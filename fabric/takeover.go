@@ -10,6 +10,8 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/pages"
@@ -110,8 +112,8 @@ func unstartedNoRetry(ctx context.Context, r *journal.Reader) ([]entropy.JobID, 
 			ids[j.ID] = true
 		}
 	}
-	err := r.Documents(ctx, entropy.KindArray, func(d entropy.Document) error {
-		if a, ok := d.(*entropy.Array); ok && a.Spec.Retry.NoRetry && a.Unmade() > 0 {
+	err := r.Documents(ctx, jobs.KindArray, func(d core.Document) error {
+		if a, ok := d.(*jobs.Array); ok && a.Spec.Retry.NoRetry && a.Unmade() > 0 {
 			ids[a.ID] = true
 		}
 		return nil

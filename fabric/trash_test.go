@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 )
 
@@ -37,11 +38,11 @@ func TestDeletedFilesLeaveTheDisk(t *testing.T) {
 	}
 	_, err = m.control.Service().Cancel(ctx, "sweep", entropy.Operation{})
 	m.must(err)
-	m.changeRetention(func(r *entropy.Retention) { r.Pinned = []entropy.JobID{"sweep"} })
+	m.changeRetention(func(r *service.Retention) { r.Pinned = []entropy.JobID{"sweep"} })
 	if _, err = fabric.DiskOf(m.control).DeleteFiles(ctx, "sweep.1"); entropy.ErrorCode(err) != entropy.CodeConflict {
 		t.Fatalf("the files of a pinned array's member: %v", err)
 	}
-	m.changeRetention(func(r *entropy.Retention) { r.Pinned = nil })
+	m.changeRetention(func(r *service.Retention) { r.Pinned = nil })
 	for id, want := range map[entropy.JobID]int{"sweep": 3, "job": 1} {
 		if deleted, err := fabric.DiskOf(m.control).DeleteFiles(ctx, id); err != nil || deleted.Jobs != want {
 			t.Fatalf("%s: %+v, %v", id, deleted, err)

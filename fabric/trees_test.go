@@ -12,12 +12,14 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 func asUser(ctx context.Context, tenant string) context.Context {
-	return entropy.WithPrincipal(ctx, entropy.Principal{Role: entropy.RolePerson, Level: entropy.RoleUser, Name: tenant, Tenant: tenant})
+	return core.WithPrincipal(ctx, core.Principal{Role: core.RolePerson, Level: core.RoleUser, Name: tenant, Tenant: tenant})
 }
 
 func (m *model) put(ctx context.Context, content string) {
@@ -33,7 +35,7 @@ func (m *model) putManifest(ctx context.Context, content string) *entropy.Tree {
 }
 
 func (m *model) hold(ctx context.Context, id entropy.JobID, spec entropy.JobSpec) error {
-	spec.Command, spec.Tenant = []string{"true"}, entropy.PrincipalFrom(ctx).Within()
+	spec.Command, spec.Tenant = []string{"true"}, core.PrincipalFrom(ctx).Within()
 	r, err := m.control.Service().Submit(ctx, []entropy.Submission{{ID: id, Hold: true, Spec: spec}})
 	if err != nil {
 		return err
@@ -126,7 +128,7 @@ func TestTreesCountForQuotasRetentionAndBackups(t *testing.T) {
 	for _, name := range blobs {
 		m.must(os.Chtimes(name, time.Time{}, time.Now().Add(-48*time.Hour)))
 	}
-	m.changeRetention(func(r *entropy.Retention) { r.Actions = entropy.Duration(1000 * time.Hour) })
+	m.changeRetention(func(r *service.Retention) { r.Actions = entropy.Duration(1000 * time.Hour) })
 	_, err = fabric.PruneAt(ctx, m.control, time.Now(), false)
 	m.must(err)
 	for content, want := range map[string]bool{kept: true, deleted: false, unnamed: false} {

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/enroll"
 	"github.com/entropy-fabric/entropy/cluster/identity"
@@ -47,9 +48,9 @@ func (c *Control) openIdentity(ctx context.Context) error {
 		return err
 	}
 	for _, first := range []struct {
-		role entropy.Role
+		role core.Role
 		file string
-	}{{entropy.RoleAdmin, AdminTokenFile}, {entropy.RoleJoin, WorkerTokenFile}} {
+	}{{core.RoleAdmin, AdminTokenFile}, {core.RoleJoin, WorkerTokenFile}} {
 		if err := c.tokens.First(ctx, first.role, filepath.Join(dir, first.file)); err != nil {
 			return err
 		}

@@ -3,6 +3,7 @@ package fabric_test
 import (
 	"bytes"
 	"context"
+	"crypto/ed25519"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -16,11 +17,15 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
+	"github.com/entropy-fabric/entropy/internal/workerclient"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -55,6 +60,22 @@ func dialTo(t testing.TB, server string, conf entropy.ClientConfig) *entropy.Cli
 	t.Helper()
 	conf.Server = server
 	c, err := entropy.NewClient(conf)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.CloseIdle)
+	return c
+}
+
+// dialWorker returns a worker's client that does not sign its calls.
+func dialWorker(t testing.TB, server, token, key string) *workerclient.Client {
+	t.Helper()
+	return dialSigning(t, server, token, key, nil)
+}
+
+func dialSigning(t testing.TB, server, token, key string, signing ed25519.PrivateKey) *workerclient.Client {
+	t.Helper()
+	c, err := workerclient.New(workerclient.Config{ClientConfig: entropy.ClientConfig{Server: server, Token: token}, Key: key, SigningKey: signing})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +140,7 @@ func TestInsecureAndBack(t *testing.T) {
 	for i, insecure := range []bool{true, false, true} {
 		c, stop := startControl(t, fabric.ControlConfig{DataDir: dir, Listen: "0.0.0.0:0", Insecure: insecure, NoDiscovery: true})
 		text := secret(t, c, fabric.AdminTokenFile)
-		ticket, err := entropy.ParseTicket(text)
+		ticket, err := auth.ParseTicket(text)
 		if err != nil || ticket.ClusterID != c.ClusterID() || (ticket.CAPin == "") != insecure || i > 0 && ticket.Secret != before {
 			t.Errorf("insecure=%v: %+v %v", insecure, ticket, err)
 		}
@@ -161,15 +182,15 @@ func TestJoinToken(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	c, stop := startControl(t, fabric.ControlConfig{DataDir: dir, TLS: true})
-	made, err := adminOf(t, c).CreateToken(t.Context(), entropy.TokenSpec{Role: entropy.RoleJoin, Uses: 1, Note: "for one"})
+	made, err := adminOf(t, c).CreateToken(t.Context(), auth.TokenSpec{Role: core.RoleJoin, Uses: 1, Note: "for one"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	join := func(name entropy.WorkerID, key string) (entropy.Joined, error) {
-		return dialTo(t, c.URL(), entropy.ClientConfig{Token: made.Token, WorkerKey: key}).Join(t.Context(), entropy.JoinRequest{Hostname: "host of " + string(name)})
+	join := func(name entropy.WorkerID, key string) (auth.Joined, error) {
+		return dialWorker(t, c.URL(), made.Token, key).Join(t.Context(), auth.JoinRequest{Hostname: "host of " + string(name)})
 	}
 	const rivals = 50
-	keys, answers, errs := make([]string, rivals), make([]entropy.Joined, rivals), make([]error, rivals)
+	keys, answers, errs := make([]string, rivals), make([]auth.Joined, rivals), make([]error, rivals)
 	var all sync.WaitGroup
 	for i := range rivals {
 		keys[i] = workerKey(t, "w1")
@@ -206,12 +227,12 @@ func TestJoinToken(t *testing.T) {
 		}
 	}
 	same("at once")
-	page, err := adminOf(t, c).Events(t.Context(), entropy.EventFilter{Entity: entropy.Entity(entropy.KindToken, made.ID)})
+	page, err := adminOf(t, c).Events(t.Context(), entropy.EventFilter{Entity: core.Entity(core.KindToken, made.ID)})
 	counts := map[string]int{}
 	for _, e := range page.Events {
 		counts[e.Type]++
 	}
-	if err != nil || counts[entropy.TokenUsed] != 1 || counts[entropy.TokenRefused] != 1 {
+	if err != nil || counts[auth.TokenUsed] != 1 || counts[auth.TokenRefused] != 1 {
 		t.Errorf("in the journal: %v %v; want one use, and one refusal a minute", counts, err)
 	}
 	stop()
@@ -236,7 +257,7 @@ func TestTokensThatAreNoGood(t *testing.T) {
 	t.Parallel()
 	c, _ := startControl(t, fabric.ControlConfig{})
 	admin := adminOf(t, c)
-	short, err := admin.CreateToken(t.Context(), entropy.TokenSpec{Role: entropy.RoleAdmin, TTL: entropy.Duration(50 * time.Millisecond)})
+	short, err := admin.CreateToken(t.Context(), auth.TokenSpec{Role: core.RoleAdmin, TTL: entropy.Duration(50 * time.Millisecond)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -245,13 +266,13 @@ func TestTokensThatAreNoGood(t *testing.T) {
 	if hinted(t, err, entropy.CodeUnauthorized); !strings.Contains(err.Error(), "expired at") {
 		t.Error(err)
 	}
-	one, err := admin.CreateToken(t.Context(), entropy.TokenSpec{Role: entropy.RoleJoin, Uses: 1})
+	one, err := admin.CreateToken(t.Context(), auth.TokenSpec{Role: core.RoleJoin, Uses: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
 	register := func(name entropy.WorkerID) error {
 		key := workerKey(t, name)
-		_, err := dialTo(t, c.URL(), entropy.ClientConfig{Token: one.Token, WorkerKey: key}).Register(t.Context(), entropy.Registration{Nonce: "n", BootID: "b", SpoolID: "s", Slots: 1, KeyHash: identity.Hash(key)})
+		_, err := dialWorker(t, c.URL(), one.Token, key).Register(t.Context(), jobs.Registration{Nonce: "n", BootID: "b", SpoolID: "s", Slots: 1, KeyHash: identity.Hash(key)})
 		return err
 	}
 	if err := errors.Join(register("w1")); err != nil {
@@ -265,13 +286,13 @@ func TestTokensThatAreNoGood(t *testing.T) {
 		t.Fatalf("%v %v", list, err)
 	}
 	for _, k := range list {
-		if k.Role == entropy.RoleAdmin && k.State == entropy.TokenActive {
+		if k.Role == core.RoleAdmin && k.State == auth.TokenActive {
 			_, err = admin.RevokeToken(t.Context(), k.ID)
 			hinted(t, err, entropy.CodeConflict)
 		}
 	}
-	other := entropy.Ticket{ClusterID: "another", CAPin: strings.Repeat("ab", 32), Secret: one.Token[strings.LastIndex(one.Token, ".")+1:]}
-	_, err = dialTo(t, c.URL(), entropy.ClientConfig{Token: other.String(), WorkerKey: workerKey(t, "w3")}).Join(t.Context(), entropy.JoinRequest{})
+	other := auth.Ticket{ClusterID: "another", CAPin: strings.Repeat("ab", 32), Secret: one.Token[strings.LastIndex(one.Token, ".")+1:]}
+	_, err = dialWorker(t, c.URL(), other.String(), workerKey(t, "w3")).Join(t.Context(), auth.JoinRequest{})
 	hinted(t, err, entropy.CodeForbidden) // the client sends only the secret, so the token is refused as used up, not for its cluster ID
 }
 
@@ -280,7 +301,7 @@ func TestRevokedWhileOpen(t *testing.T) {
 	t.Parallel()
 	c, _ := startControl(t, fabric.ControlConfig{})
 	admin := adminOf(t, c)
-	made, err := admin.CreateToken(t.Context(), entropy.TokenSpec{Role: entropy.RoleAdmin})
+	made, err := admin.CreateToken(t.Context(), auth.TokenSpec{Role: core.RoleAdmin})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -401,9 +422,9 @@ func (o *output) String() string {
 	return o.b.String()
 }
 
-func mustTicket(t *testing.T, c *fabric.Control) entropy.Ticket {
+func mustTicket(t *testing.T, c *fabric.Control) auth.Ticket {
 	t.Helper()
-	ticket, err := entropy.ParseTicket(secret(t, c, fabric.WorkerTokenFile))
+	ticket, err := auth.ParseTicket(secret(t, c, fabric.WorkerTokenFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -466,8 +487,8 @@ func TestClonedDisk(t *testing.T) {
 	c, _ := startControl(t, fabric.ControlConfig{})
 	key := workerKey(t, "w1")
 	register := func(host string) error {
-		cl := dialTo(t, c.URL(), entropy.ClientConfig{Token: secret(t, c, fabric.WorkerTokenFile), WorkerKey: key})
-		_, err := cl.Register(t.Context(), entropy.Registration{Nonce: entropy.NewID(), BootID: "boot of " + host, SpoolID: "s", Slots: 1, Hostname: host, KeyHash: identity.Hash(key)})
+		cl := dialWorker(t, c.URL(), secret(t, c, fabric.WorkerTokenFile), key)
+		_, err := cl.Register(t.Context(), jobs.Registration{Nonce: entropy.NewID(), BootID: "boot of " + host, SpoolID: "s", Slots: 1, Hostname: host, KeyHash: identity.Hash(key)})
 		return err
 	}
 	if err := register("lab-1"); err != nil {

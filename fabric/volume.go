@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/files/datadir"
 	"github.com/entropy-fabric/entropy/internal/files/floor"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
@@ -32,12 +32,12 @@ func (c *Control) watchVolume(ctx context.Context) error {
 
 // hungVolumeAlarms returns an alarm if the file store's own volume does not respond, as when its file server is down. Any
 // other call that measures the volume would then hang.
-func (c *Control) hungVolumeAlarms() []entropy.Alarm {
+func (c *Control) hungVolumeAlarms() []service.Alarm {
 	dir := c.cfg.DataDir
 	if !datadir.HasVolume(dir) || c.volume.responds(func() { _, _ = floor.OfStore(dir) }) { // an error is a response
 		return nil
 	}
-	return []entropy.Alarm{alarms.New(alarms.DiskUnwritable, datadir.Store, "the volume of the file store %s does not respond, so jobs wait for it: "+
+	return []service.Alarm{alarms.New(alarms.DiskUnwritable, datadir.Store, "the volume of the file store %s does not respond, so jobs wait for it: "+
 		"check its mount and its file server", filepath.Join(dir, datadir.Store))}
 }
 

@@ -16,6 +16,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster"
 	"github.com/entropy-fabric/entropy/cluster/enroll"
 	"github.com/entropy-fabric/entropy/cluster/identity"
@@ -127,7 +130,7 @@ func OpenWorker(ctx context.Context, cfg WorkerConfig) (*Worker, error) {
 			return nil, err
 		}
 	}
-	if err := entropy.ValidateID("worker name", string(cfg.Name)); err != nil {
+	if err := core.ValidateID("worker name", string(cfg.Name)); err != nil {
 		return nil, err
 	}
 	if cfg.Slots == 0 {
@@ -177,12 +180,12 @@ func (w *Worker) address() string {
 }
 
 // dial returns the worker's client for its control plane. If no address is given, it searches the local networks.
-func (w *Worker) dial(ctx context.Context, cfg WorkerConfig, key string) (entropy.WorkerService, error) {
+func (w *Worker) dial(ctx context.Context, cfg WorkerConfig, key string) (service.WorkerService, error) {
 	if cfg.Control != nil {
 		w.server = cfg.Control.URL
 		cfg.Control.keys.Exempt(cfg.Name)
-		return entropy.AsWorker(inProcessWorkers{cfg.Control.system, cfg.Control.vault},
-			entropy.Principal{Role: entropy.RoleWorker, Name: string(cfg.Name), KeyHash: identity.Hash(key)}), nil
+		return service.AsWorker(inProcessWorkers{cfg.Control.system, cfg.Control.vault},
+			core.Principal{Role: core.RoleWorker, Name: string(cfg.Name), KeyHash: identity.Hash(key)}), nil
 	}
 	if cfg.TrustLAN && cfg.TokenFile == "" {
 		systemd.Ready(ctx) // report readiness now, because joining may wait for an admin
@@ -209,7 +212,7 @@ func (w *Worker) dial(ctx context.Context, cfg WorkerConfig, key string) (entrop
 	conf := enroll.MemberConfig{Dir: cfg.DataDir, Server: cfg.Server, Key: key, TokenFile: cfg.TokenFile, RootCAs: cfg.RootCAs, Logger: cfg.Logger,
 		Gossip: w.gossip.onHeartbeat, Witness: witness.Order, Rekeyed: w.gossip.rekeyed, Missed: finder.missed, Proxy: cfg.Proxy}
 	var m *enroll.Member
-	conf.Registered = func(r entropy.Registration, reply entropy.Registered) {
+	conf.Registered = func(r jobs.Registration, reply jobs.Registered) {
 		finder.remember(m.Server())
 		w.gossip.registered(r, reply)
 	}

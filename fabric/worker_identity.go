@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
 
@@ -14,7 +16,7 @@ import (
 func DefaultWorkerName(dataDir string) (entropy.WorkerID, error) {
 	// Ignore an unreadable or damaged key here; OpenWorker reports it.
 	if secret, err := identity.ReadSecretFile(filepath.Join(dataDir, identity.WorkerKeyFile)); err == nil {
-		if key, err := identity.Parse(secret); err == nil && key.Role == entropy.RoleWorker {
+		if key, err := identity.Parse(secret); err == nil && key.Role == core.RoleWorker {
 			return entropy.WorkerID(key.ID), nil
 		}
 	}
@@ -22,13 +24,13 @@ func DefaultWorkerName(dataDir string) (entropy.WorkerID, error) {
 	if err != nil {
 		return "", entropy.Errorf(entropy.CodeInvalid, "cannot determine the host name: %v", err).WithHint("set the worker's name with --name")
 	}
-	if err := entropy.ValidateID("worker name", host); err != nil {
+	if err := core.ValidateID("worker name", host); err != nil {
 		return "", entropy.AsError(err).WithHint("set the worker's name with --name, as in --name lab-3")
 	}
 	return entropy.WorkerID(host), nil
 }
 
-// Register implements [entropy.WorkerService].
-func (n inProcessWorkers) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
+// Register implements [service.WorkerService].
+func (n inProcessWorkers) Register(ctx context.Context, r jobs.Registration) (jobs.Registered, error) {
 	return n.RegisterLocal(ctx, r)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Actor makes a job an actor, which has its own token and a mailbox and can submit child jobs. Its handler uses these
@@ -24,7 +25,7 @@ func Key(key string) entropy.SendOption { return entropy.WithKey(key) }
 // Delay delivers a message after d. An actor's next attempt does not send it again, unless the
 // actor has saved its state in between.
 func Delay(d time.Duration) entropy.SendOption {
-	return func(m *entropy.Outgoing) { m.Delay = Duration(max(d, 1)) }
+	return func(m *jobs.Outgoing) { m.Delay = Duration(max(d, 1)) }
 }
 
 // ErrNotActor is returned when an actor-only function is called outside an actor's handler.
@@ -42,10 +43,10 @@ func (r *Run) Lab() Lab {
 // Parent returns the actor that submitted this one, or nil if there is none. Send and Ask on a nil handle return an
 // error.
 func (r *Run) Parent() *Handle {
-	if r == nil || r.Own == nil || r.Env[entropy.EnvParentID] == "" {
+	if r == nil || r.Own == nil || r.Env[jobs.EnvParentID] == "" {
 		return nil
 	}
-	return entropy.Attach(r.Own, ID(r.Env[entropy.EnvParentID]))
+	return entropy.Attach(r.Own, ID(r.Env[jobs.EnvParentID]))
 }
 
 // Self returns a handle for the current actor. Sending it a message with [Delay] sets a timer.
@@ -76,7 +77,7 @@ type Message[T any] struct {
 // Reply answers the message; see [entropy.Handle.Ask]. Only the first reply counts. Later ones, such as from another
 // attempt, are ignored.
 func (m Message[T]) Reply(ctx context.Context, body any) error {
-	s, err := serviceOf[entropy.ActorService](m.to)
+	s, err := serviceOf[jobs.ActorService](m.to)
 	if err != nil {
 		return err
 	}
@@ -84,18 +85,18 @@ func (m Message[T]) Reply(ctx context.Context, body any) error {
 	if err != nil {
 		return entropy.Errorf(entropy.CodeInvalid, "cannot encode the reply as JSON: %v", err)
 	}
-	return s.Reply(ctx, m.to.JobID, m.Number, entropy.MailReply{Body: encoded})
+	return s.Reply(ctx, m.to.JobID, m.Number, jobs.MailReply{Body: encoded})
 }
 
 // Done permanently discards the messages up to and including the given number, which makes room in the mailbox. Later
 // attempts cannot receive them. An attempt may resume from any retained checkpoint, so discard only messages that were
 // processed before the oldest one was saved.
 func (r *Run) Done(ctx context.Context, through uint64) error {
-	s, err := serviceOf[entropy.ActorService](r)
+	s, err := serviceOf[jobs.ActorService](r)
 	if err != nil {
 		return err
 	}
-	return s.DoneWithMail(ctx, r.JobID, entropy.MailDone{Through: through})
+	return s.DoneWithMail(ctx, r.JobID, jobs.MailDone{Through: through})
 }
 
 // Snooze returns an error that ends the attempt without counting it as a failure. The job runs again after d, at most a

@@ -18,19 +18,19 @@ import "github.com/entropy-fabric/entropy"
 //		SpecHash  string          // identifies the submitted spec, to detect a repeated submission
 //		Principal string          // the user or token that submitted it
 //
-//		Edits     []entropy.SpecEdit // oldest first
-//		Submitted *entropy.JobSpec   // the spec before the first edit; nil without edits
+//		Edits     []jobs.SpecEdit  // oldest first
+//		Submitted *entropy.JobSpec // the spec before the first edit; nil without edits
 //
-//		Lineage *entropy.Lineage      // its parent and ancestors; nil unless a job submitted it
-//		Mailbox *entropy.Mailbox      // an actor's message counts; nil before its first message
+//		Lineage *jobs.Lineage         // its parent and ancestors; nil unless a job submitted it
+//		Mailbox *jobs.Mailbox         // an actor's message counts; nil before its first message
 //		Actor   *actorlog.ActorRecord // the record of an actor's saved state and timers, or nil
 //
-//		Array    *entropy.ArraySummary // set only if the job represents an array; see Array.Job
-//		Progress *entropy.Progress     // a running job's latest progress, or nil; not persisted
+//		Array    *jobs.ArraySummary // set only if the job represents an array; see Array.Job
+//		Progress *jobs.Progress     // a running job's latest progress, or nil; not persisted
 //
-//		SaveSchedule *entropy.SaveSchedule // set for a running job that is asked to save checkpoints; not persisted
-//		Activity     *entropy.Activity     // recent resource usage and notices, or nil; not persisted
-//		Expected     *entropy.Expected     // estimate from similar jobs; nil without enough history or once ended; not persisted
+//		SaveSchedule *jobs.SaveSchedule // set for a running job that is asked to save checkpoints; not persisted
+//		Activity     *jobs.Activity     // recent resource usage and notices, or nil; not persisted
+//		Expected     *jobs.Expected     // estimate from similar jobs; nil without enough history or once ended; not persisted
 //
 //		Blocked          bool // some dependencies in Spec.After have not ended
 //		PriorityNow      *int // overrides Spec.Priority; set by Service.Prioritize
@@ -45,7 +45,7 @@ import "github.com/entropy-fabric/entropy"
 //		LossOn   []entropy.WorkerID // the distinct workers on which the counted losses occurred
 //		Excluded []entropy.WorkerID // workers that refused the job or failed while running it
 //
-//		Lease     *entropy.Lease       // the live assignment, if any
+//		Lease     *jobs.Lease          // the live assignment, if any
 //		LastAcked entropy.AssignmentID // the newest assignment that was ACKed, or that needed no ACK and was lost
 //		Attempts  []entropy.Attempt    // the newest MaxAttemptsKept, oldest first
 //
@@ -54,8 +54,8 @@ import "github.com/entropy-fabric/entropy"
 //		Artifacts []entropy.Artifact // the files that the job produced; read them with Service.OpenArtifact
 //		Result    json.RawMessage    // what a Go handler or a pool's call returned, at most MaxResult bytes
 //
-//		Checkpoints       []entropy.Checkpoint // most recent checkpoints, oldest first; cleared on success
-//		CheckpointRefused string               // reason for the first refusal since the last saved checkpoint
+//		Checkpoints       []jobs.Checkpoint // most recent checkpoints, oldest first; cleared on success
+//		CheckpointRefused string            // reason for the first refusal since the last saved checkpoint
 //
 //		// FilesDeletedAt is when the job's files were deleted on request. The job still lists them.
 //		FilesDeletedAt *time.Time
@@ -134,7 +134,7 @@ type Retry = entropy.RetryPolicy
 //		Console    *entropy.Console          // nil unless the job is interactive
 //		Batch      *entropy.Batch            // nil unless submitted with sbatch
 //		Here       *entropy.Here             // nil unless submitted with --here
-//		Pool       *entropy.Pool             // nil unless it is a call of a Python pool with reuse
+//		Pool       *jobs.Pool                // nil unless it is a call of a Python pool with reuse
 //
 //		// Git is like Tree.Git, for the directory of a job that has Batch or Here but no project.
 //		Git string
@@ -144,7 +144,7 @@ type Retry = entropy.RetryPolicy
 //		// children. It may also send to its owner's other actors in the tenant. It implies Actor.
 //		Persistent bool
 //		// Named is the address of an actor that runs in turns. Only the control plane sets it, along with Actor and Persistent.
-//		Named *entropy.ActorName
+//		Named *jobs.ActorName
 //
 //		Retry      entropy.RetryPolicy // how often and how soon the job runs again after a failure
 //		Disconnect entropy.Disconnect  // what happens when the worker loses contact with the control plane

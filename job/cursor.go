@@ -7,7 +7,7 @@ import "sync/atomic"
 type cursor struct {
 	shared *atomic.Pointer[uint64]
 	seen   *uint64 // the shared position as this loop last read or set it
-	after  *uint64 // where the loop continues; see entropy.MailQuery
+	after  *uint64 // where the loop continues; see jobs.MailQuery
 }
 
 func newCursor(shared *atomic.Pointer[uint64]) cursor {

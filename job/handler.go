@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Handler runs one kind of job on a worker. Create it with [Kind.Handle] and run it with fabric.Serve.
@@ -53,7 +54,7 @@ type Files interface {
 	Stdout() io.Writer
 	Stderr() io.Writer
 	Logger() *slog.Logger // writes to the job's standard error
-	Report(entropy.Progress)
+	Report(jobs.Progress)
 }
 
 // Run describes the attempt that a handler is running; see [Current].
@@ -64,7 +65,7 @@ type Run struct {
 	Attempt int // 1 for the first
 	Payload json.RawMessage
 	Env     map[string]string
-	GPUs    []entropy.GPUShare // GPUs allocated to the attempt
+	GPUs    []jobs.GPUShare // GPUs allocated to the attempt
 
 	AssignmentID entropy.AssignmentID
 	Own          Lab // authenticated with the actor's token; nil for other jobs. See [Run.Lab]
@@ -91,7 +92,7 @@ func Current(ctx context.Context) *Run {
 // means unknown. Progress is cheap enough to call often, and does nothing outside a handler.
 func Progress(ctx context.Context, done, total int64, note string) {
 	if r := Current(ctx); r != nil {
-		r.Report(entropy.Progress{Done: done, Total: total, Note: note})
+		r.Report(jobs.Progress{Done: done, Total: total, Note: note})
 	}
 }
 

@@ -30,6 +30,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/connect"
 	"github.com/entropy-fabric/entropy/internal/format/jobnotes"
 )
@@ -124,7 +125,7 @@ func start(ctx context.Context, lab Lab, specs []Spec, options []Option) ([]*Han
 		subs[i] = r.Submission
 	}
 	if r := Current(ctx); r != nil {
-		ctx = entropy.WithSpawner(ctx, entropy.Spawner{JobID: r.JobID, AssignmentID: r.AssignmentID})
+		ctx = jobs.WithSpawner(ctx, jobs.Spawner{JobID: r.JobID, AssignmentID: r.AssignmentID})
 	}
 	return entropy.SpawnAll(ctx, lab, subs)
 }

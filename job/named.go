@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -110,7 +112,7 @@ func (a ActorRef[M]) message(body any) (m jobs.NamedMessage, err error) {
 	spec := kindSpec(a.name.Kind, a.options)
 	m = jobs.NamedMessage{Tenant: spec.Tenant, To: a.name, Define: spec}
 	m.Body, err = encodeValue("message", &typed)
-	return m, cmp.Or(entropy.ValidateID("kind", a.name.Kind), checkName("an actor", a.name.Name), err)
+	return m, cmp.Or(core.ValidateID("kind", a.name.Kind), checkName("an actor", a.name.Name), err)
 }
 
 // store sends a message until the control plane confirms it.
@@ -118,7 +120,7 @@ func (a ActorRef[M]) store(ctx context.Context, lab Lab, body M, wait time.Durat
 	if inTurn(ctx) {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "a turn cannot send through a client, because the turn may run again: use Turn.Send")
 	}
-	var out entropy.Outgoing
+	var out jobs.Outgoing
 	for _, option := range options {
 		option(&out)
 	}
@@ -160,7 +162,7 @@ func (d *delivery) send(ctx context.Context) error {
 
 // awaitReply repeats a stored message until its receipt has a reply.
 func (d *delivery) awaitReply(ctx context.Context) error {
-	d.message.Wait = Duration(entropy.MaxWait / 2)
+	d.message.Wait = Duration(service.MaxWait / 2)
 	for d.receipt.Reply == nil && d.receipt.Rejected == "" {
 		if ctx.Err() != nil {
 			return fmt.Errorf("%s has not replied to message %d, which stays in its mailbox%s: %w", d.message.To, d.receipt.Number, d.whyLate(ctx), ctx.Err())

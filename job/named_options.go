@@ -46,7 +46,7 @@ func warnOfIgnoredOptions(ctx context.Context, lab Lab, kind string, options []O
 	}
 	kinds = slices.DeleteFunc(kinds, func(k jobs.ActorKind) bool { return k.Name != kind })
 	if len(kinds) > 1 { // a caller who sees all tenants sends to the default one
-		kinds = slices.DeleteFunc(kinds, func(k jobs.ActorKind) bool { return k.Tenant != cmp.Or(spec.Tenant, entropy.DefaultTenant) })
+		kinds = slices.DeleteFunc(kinds, func(k jobs.ActorKind) bool { return k.Tenant != cmp.Or(spec.Tenant, jobs.DefaultTenant) })
 	}
 	for i := range kinds {
 		if fields := ignoredFields(spec, &kinds[i].Spec); len(fields) > 0 {

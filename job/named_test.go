@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
@@ -95,7 +94,7 @@ func TestIgnoredOptionsAreReportedOnce(t *testing.T) {
 	defer slog.SetDefault(slog.Default())
 	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))
 	comparedKinds.Clear()
-	lab := &storedKinds{kinds: []jobs.ActorKind{{Tenant: entropy.DefaultTenant, Name: "k", Spec: Spec{Command: []string{"k"}, Queue: "default",
+	lab := &storedKinds{kinds: []jobs.ActorKind{{Tenant: jobs.DefaultTenant, Name: "k", Spec: Spec{Command: []string{"k"}, Queue: "default",
 		RunTimeout: Duration(time.Minute), Env: map[string]string{"KEY": "(hidden)", "MORE": "1"}}}}}
 	send := func(options ...Option) {
 		for range 2 {

@@ -11,23 +11,25 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // ReceiveOption configures [Receive].
-type ReceiveOption func(*entropy.MailQuery)
+type ReceiveOption func(*jobs.MailQuery)
 
 // WhileChildren ends [Receive] when all children have ended and all messages are read.
-func WhileChildren(q *entropy.MailQuery) { q.WhileChildren = true }
+func WhileChildren(q *jobs.MailQuery) { q.WhileChildren = true }
 
 // Ends makes [Receive] also yield a notice when a child ends. Notices and messages form one ordered sequence.
-func Ends(q *entropy.MailQuery) { q.Ends = new(uint64) }
+func Ends(q *jobs.MailQuery) { q.Ends = new(uint64) }
 
 // Idle ends [Receive] when nothing has arrived for d, which may be 0; see [Sleep]. For a timeout that must occur at the
 // same point in the message sequence in every attempt, use [Delay].
-func Idle(d time.Duration) ReceiveOption { return func(q *entropy.MailQuery) { q.Wait = d } }
+func Idle(d time.Duration) ReceiveOption { return func(q *jobs.MailQuery) { q.Wait = d } }
 
 // After starts [Receive] after the given message number, such as one saved with a checkpoint.
-func After(number uint64) ReceiveOption { return func(q *entropy.MailQuery) { q.After = &number } }
+func After(number uint64) ReceiveOption { return func(q *jobs.MailQuery) { q.After = &number } }
 
 // confirmTimeout limits the final request in which [Receive] marks messages as read, since its context may have ended by then.
 const confirmTimeout = 5 * time.Second
@@ -42,7 +44,7 @@ const confirmTimeout = 5 * time.Second
 func Receive[T any](ctx context.Context, options ...ReceiveOption) iter.Seq2[Message[T], error] {
 	return func(yield func(Message[T], error) bool) {
 		r := Current(ctx)
-		s, err := serviceOf[entropy.ActorService](r)
+		s, err := serviceOf[jobs.ActorService](r)
 		if err != nil {
 			yield(Message[T]{}, err)
 			return
@@ -57,7 +59,7 @@ func Receive[T any](ctx context.Context, options ...ReceiveOption) iter.Seq2[Mes
 				continue
 			}
 			if wrong, ok := errors.AsType[*Verdict](err); ok {
-				wrong.Snooze = s.Reply(ctx, r.JobID, m.Number, entropy.MailReply{Reject: fmt.Sprintf("it does not have the type %T", m.Body)}) == nil
+				wrong.Snooze = s.Reply(ctx, r.JobID, m.Number, jobs.MailReply{Reject: fmt.Sprintf("it does not have the type %T", m.Body)}) == nil
 			}
 			return
 		}
@@ -65,18 +67,18 @@ func Receive[T any](ctx context.Context, options ...ReceiveOption) iter.Seq2[Mes
 }
 
 // receive yields raw mailbox entries and advances the attempt's position.
-func (r *Run) receive(ctx context.Context, s entropy.ActorService, options []ReceiveOption) iter.Seq2[entropy.Mail, error] {
-	return func(yield func(entropy.Mail, error) bool) {
+func (r *Run) receive(ctx context.Context, s jobs.ActorService, options []ReceiveOption) iter.Seq2[jobs.Mail, error] {
+	return func(yield func(jobs.Mail, error) bool) {
 		in := r.newReceiver(s, options)
 		defer in.confirm(ctx)
 		for idle, since := in.query.Wait, time.Now(); ; {
 			left := max(0, idle-time.Since(since))
 			if idle != math.MaxInt64 {
-				in.query.Timeout, in.query.Final = &idle, left <= entropy.MaxWait/2
+				in.query.Timeout, in.query.Final = &idle, left <= service.MaxWait/2
 			}
-			page, err := in.next(ctx, min(left, entropy.MaxWait/2))
+			page, err := in.next(ctx, min(left, service.MaxWait/2))
 			if err = cmp.Or(context.Cause(ctx), err); err != nil {
-				yield(entropy.Mail{}, err)
+				yield(jobs.Mail{}, err)
 				return
 			}
 			if len(page.Messages) == 0 && (in.query.WhileChildren && page.Children == 0 || page.TimedOut || in.query.Final && time.Since(since) >= idle) {
@@ -94,14 +96,14 @@ func (r *Run) receive(ctx context.Context, s entropy.ActorService, options []Rec
 
 // receiver is the state of one receiving loop.
 type receiver struct {
-	service        entropy.ActorService
-	query          entropy.MailQuery
+	service        jobs.ActorService
+	query          jobs.MailQuery
 	messages, ends cursor
 	confirmed      *uint64 // last position reported to the control plane as read, which each request does through its After field
 }
 
-func (r *Run) newReceiver(s entropy.ActorService, options []ReceiveOption) *receiver {
-	in := &receiver{service: s, query: entropy.MailQuery{JobID: r.JobID, Wait: math.MaxInt64}, messages: newCursor(&r.received)}
+func (r *Run) newReceiver(s jobs.ActorService, options []ReceiveOption) *receiver {
+	in := &receiver{service: s, query: jobs.MailQuery{JobID: r.JobID, Wait: math.MaxInt64}, messages: newCursor(&r.received)}
 	for _, option := range options {
 		option(&in.query)
 	}
@@ -112,7 +114,7 @@ func (r *Run) newReceiver(s entropy.ActorService, options []ReceiveOption) *rece
 }
 
 // next fetches the page that follows the attempt's current position.
-func (in *receiver) next(ctx context.Context, wait time.Duration) (entropy.MailPage, error) {
+func (in *receiver) next(ctx context.Context, wait time.Duration) (jobs.MailPage, error) {
 	q := in.query
 	if in.ends.catchUp(); q.Ends != nil {
 		q.Ends = in.ends.after
@@ -130,7 +132,7 @@ func (in *receiver) next(ctx context.Context, wait time.Duration) (entropy.MailP
 	}
 }
 
-func (in *receiver) take(mail *entropy.Mail) bool {
+func (in *receiver) take(mail *jobs.Mail) bool {
 	if mail.Ended != "" {
 		return in.ends.take(mail.Seq)
 	}
@@ -142,11 +144,11 @@ func (in *receiver) confirm(ctx context.Context) {
 	if in.messages.after != in.confirmed {
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), confirmTimeout)
 		defer cancel()
-		_, _ = in.service.Receive(last, entropy.MailQuery{JobID: in.query.JobID, After: in.messages.after, Confirm: true})
+		_, _ = in.service.Receive(last, jobs.MailQuery{JobID: in.query.JobID, After: in.messages.after, Confirm: true})
 	}
 }
 
-func decodeMail[T any](r *Run, mail *entropy.Mail) (Message[T], error) {
+func decodeMail[T any](r *Run, mail *jobs.Mail) (Message[T], error) {
 	m := Message[T]{Number: mail.Number, Ended: mail.Ended, to: r}
 	if mail.From != "" {
 		m.From = entropy.Attach(r.Own, mail.From)

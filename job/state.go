@@ -7,12 +7,13 @@ import (
 	"fmt"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Load returns the state that the current actor saved last, or the zero value.
 func Load[T any](ctx context.Context) (state T, err error) {
 	r := Current(ctx)
-	s, err := serviceOf[entropy.StateService](r)
+	s, err := serviceOf[jobs.StateService](r)
 	if err != nil {
 		return state, err
 	}
@@ -40,11 +41,11 @@ func Sleep(ctx context.Context, state any) error {
 
 func save(ctx context.Context, state any, sleep bool) error {
 	r := Current(ctx)
-	s, err := serviceOf[entropy.StateService](r)
+	s, err := serviceOf[jobs.StateService](r)
 	if err != nil {
 		return err
 	}
-	saved := entropy.ActorState{Ends: r.ends.Load(), Sleep: sleep}
+	saved := jobs.ActorState{Ends: r.ends.Load(), Sleep: sleep}
 	if saved.Value, err = json.Marshal(state); err != nil {
 		return entropy.Errorf(entropy.CodeInvalid, "cannot encode the state as JSON: %v", err)
 	}

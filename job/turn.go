@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
@@ -102,7 +103,7 @@ func (t *Turn) Start(spec Spec) ID {
 
 // Cancel cancels a child job, unless it has ended.
 func (t *Turn) Cancel(id ID) {
-	t.record(jobs.TurnEffect{Cancel: id}, entropy.ValidateID("the child's ID", string(id)))
+	t.record(jobs.TurnEffect{Cancel: id}, core.ValidateID("the child's ID", string(id)))
 }
 
 // Finish deletes the actor's state and timers after this turn, and makes result the result of its job. The turn's

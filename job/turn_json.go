@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // stateValue names the state in calls of encodeValue.
@@ -26,13 +27,13 @@ func encodeValue(what string, value any) (json.RawMessage, error) {
 	if err != nil {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "cannot encode the %s as JSON: %v", what, err)
 	}
-	if len(encoded) <= entropy.MaxMailBody {
+	if len(encoded) <= jobs.MaxMailBody {
 		return encoded, nil
 	}
-	if stored, err := entropy.CompactMail(encoded); err == nil { // HTML escapes do not count
+	if stored, err := jobs.CompactMail(encoded); err == nil { // HTML escapes do not count
 		return stored, nil
 	}
-	return nil, entropy.Errorf(entropy.CodeTooLarge, "the %s has %d bytes, at most %d are allowed", what, len(encoded), entropy.MaxMailBody)
+	return nil, entropy.Errorf(entropy.CodeTooLarge, "the %s has %d bytes, at most %d are allowed", what, len(encoded), jobs.MaxMailBody)
 }
 
 // decodeValue decodes a state or a message, and refuses unknown fields unless they are empty. Like the other errors in this

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -176,7 +177,7 @@ func (l *lab) awaitHeartbeat() {
 	l.t.Helper()
 	since := time.Now()
 	l.awaitWorker("send a heartbeat", func(w *entropy.WorkerInfo) bool {
-		return w.State == entropy.WorkerAlive && w.LastHeartbeat != nil && w.LastHeartbeat.After(since)
+		return w.State == jobs.WorkerAlive && w.LastHeartbeat != nil && w.LastHeartbeat.After(since)
 	})
 }
 
@@ -189,5 +190,5 @@ cp $OLDPWD/copy state; mv state ready/; until grep -qs ^saved status; do sleep 0
 }
 
 func inTransit(j *entropy.Job) bool {
-	return slices.ContainsFunc(j.Deliveries(), func(d entropy.FileDelivery) bool { return d.Pending })
+	return slices.ContainsFunc(j.Deliveries(), func(d jobs.FileDelivery) bool { return d.Pending })
 }

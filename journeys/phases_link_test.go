@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // The size of the file whose transfer is held, and the number of bytes after which that happens.
@@ -136,7 +136,7 @@ func (l *link) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	(&httputil.ReverseProxy{
 		Director: func(r *http.Request) { r.URL.Scheme, r.URL.Host = target.Scheme, target.Host },
 		ModifyResponse: func(answer *http.Response) error {
-			answer.Header.Del(entropy.HeaderPlanes) // the worker must not learn a way around the link
+			answer.Header.Del(service.HeaderPlanes) // the worker must not learn a way around the link
 			if held {
 				l.record(job, answer.Status)
 			}

@@ -246,7 +246,7 @@ func (l *lab) preempt(outcome) func() {
 func (l *lab) evacuate(outcome) func() {
 	evacuation := l.Start("evacuate", "entropy worker evacuate w --within 1h")
 	l.awaitWorker("stop its jobs", func(w *entropy.WorkerInfo) bool {
-		return w.Evacuation != nil && !slices.ContainsFunc(w.Evacuation.Jobs, func(j entropy.EvacuatedJob) bool { return j.State == entropy.EvacuatedRunning })
+		return w.Evacuation != nil && !slices.ContainsFunc(w.Evacuation.Jobs, func(j jobs.EvacuatedJob) bool { return j.State == jobs.EvacuatedRunning })
 	})
 	return func() {
 		if code := evacuation.Wait(); code != 0 {

@@ -7,6 +7,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -16,12 +18,12 @@ type Config struct {
 	Orders  Orders // if nil, no orders are issued
 	// Waits returns a human-readable note on which executor an action's order will wait for, or "" if no note is
 	// needed. It may be nil.
-	Waits func(a *entropy.Action) string
+	Waits func(a *actions.Action) string
 	// MayExecute reports whether an executor may report on actions of a command.
 	MayExecute func(executor, command string) bool
-	Rule       func(command string) entropy.CommandPolicy
+	Rule       func(command string) actions.CommandPolicy
 	// Progress is called with each progress report from an executor. It must not block.
-	Progress func(id entropy.ActionID, attempt entropy.AttemptID, r *entropy.ActionReport, now time.Time)
+	Progress func(id entropy.ActionID, attempt actions.AttemptID, r *actions.ActionReport, now time.Time)
 	Now      func() time.Time
 	Settled  func() bool // reports whether the wall clock can be trusted for deadlines (H-12)
 	Logger   *slog.Logger
@@ -49,12 +51,12 @@ type Actor struct {
 	id  entropy.ActionID
 
 	loaded     bool
-	action     *entropy.Action // nil if the action does not exist
+	action     *actions.Action // nil if the action does not exist
 	lastReport time.Time       // time of the executor's last report
 	timer      *time.Timer
 	loadFailed bool // loading the state failed, so the actor stays in memory and retries
 
-	sending entropy.AttemptID // attempt whose order is being published or is due for a resend
+	sending actions.AttemptID // attempt whose order is being published or is due for a resend
 	tries   int               // consecutive failures to publish that order
 }
 
@@ -64,9 +66,9 @@ func New(cfg *Config, id entropy.ActionID) *Actor { return &Actor{cfg: cfg, id: 
 type (
 	tick      struct{}
 	retryLoad struct{}
-	resend    struct{ attempt entropy.AttemptID }
+	resend    struct{ attempt actions.AttemptID }
 	sent      struct {
-		attempt entropy.AttemptID
+		attempt actions.AttemptID
 		err     error
 	}
 )
@@ -117,10 +119,10 @@ func (a *Actor) load(c *es.Context) error {
 	if a.loaded {
 		return nil
 	}
-	d, err := a.cfg.Journal.Document(context.Background(), entropy.Entity(entropy.KindAction, string(a.id)))
+	d, err := a.cfg.Journal.Document(context.Background(), core.Entity(actions.KindAction, string(a.id)))
 	switch entropy.ErrorCode(err) {
 	case "":
-		a.action = d.(*entropy.Action)
+		a.action = d.(*actions.Action)
 	case entropy.CodeNotFound:
 		a.action = nil
 	default:
@@ -136,8 +138,8 @@ func (a *Actor) load(c *es.Context) error {
 
 // execute runs one event-sourcing cycle: load, decide, append, apply. It returns once the events are durable,
 // and reports whether there were any.
-func (a *Actor) execute(c *es.Context, op *entropy.OperationRecord,
-	decide func(x *entropy.Action, now time.Time) ([]entropy.Event, error)) (changed bool, err error) {
+func (a *Actor) execute(c *es.Context, op *core.OperationRecord,
+	decide func(x *actions.Action, now time.Time) ([]entropy.Event, error)) (changed bool, err error) {
 	for again := false; ; again = true {
 		if err := a.load(c); err != nil {
 			return false, err
@@ -163,17 +165,17 @@ func (a *Actor) execute(c *es.Context, op *entropy.OperationRecord,
 // commit appends events to the journal and then applies them. If the action has failed, the same append holds
 // its dead letter and compensation. After an error that leaves the journal's contents uncertain, commit drops
 // the cached state so that it is reloaded.
-func (a *Actor) commit(events []entropy.Event, op *entropy.OperationRecord, now time.Time, again bool) error {
+func (a *Actor) commit(events []entropy.Event, op *core.OperationRecord, now time.Time, again bool) error {
 	next, err := a.action.Next(events)
 	if err != nil {
 		panic(err) // the state machine produced these events, so rejecting them is a bug
 	}
-	ch := entropy.Change{Entity: entropy.Entity(entropy.KindAction, string(a.id)), Events: events, State: next, Operation: op}
+	ch := core.Change{Entity: core.Entity(actions.KindAction, string(a.id)), Events: events, State: next, Operation: op}
 	if a.action != nil {
 		ch.Expected, ch.Before = a.action.Version, a.action
 	}
-	changes := []entropy.Change{ch}
-	if a.action != nil && !a.action.State.Terminal() && next.State == entropy.ActionFailed {
+	changes := []core.Change{ch}
+	if a.action != nil && !a.action.State.Terminal() && next.State == actions.ActionFailed {
 		changes = a.consequences(changes, next, now, again)
 	}
 	if _, err = a.cfg.Journal.Append(context.Background(), changes...); err != nil {
@@ -188,7 +190,7 @@ func (a *Actor) commit(events []entropy.Event, op *entropy.OperationRecord, now 
 
 // consequences adds a failed action's dead letter and compensating action to changes. Their IDs are deterministic, so
 // each is created only once. The caller passes look=true after a conflict, to skip those that already exist.
-func (a *Actor) consequences(changes []entropy.Change, failed *entropy.Action, now time.Time, look bool) []entropy.Change {
+func (a *Actor) consequences(changes []core.Change, failed *actions.Action, now time.Time, look bool) []core.Change {
 	taken := func(entity string) bool {
 		if !look {
 			return false
@@ -197,11 +199,11 @@ func (a *Actor) consequences(changes []entropy.Change, failed *entropy.Action, n
 		return err == nil
 	}
 	if d := failed.DeadLetter(); d != nil {
-		entity := entropy.Entity(entropy.KindDeadLetter, d.ID)
+		entity := core.Entity(actions.KindDeadLetter, d.ID)
 		if events, err := d.Add(now); err != nil {
 			a.cfg.Logger.Error("cannot create the dead letter of an action", "action", a.id, "error", err)
 		} else if state, err := (*entropy.DeadLetter)(nil).Next(events); err == nil && !taken(entity) {
-			changes = append(changes, entropy.Change{Entity: entity, Events: events, State: state})
+			changes = append(changes, core.Change{Entity: entity, Events: events, State: state})
 		}
 	}
 	id, events, err := failed.Compensation(a.cfg.Rule, now)
@@ -209,15 +211,15 @@ func (a *Actor) consequences(changes []entropy.Change, failed *entropy.Action, n
 		a.cfg.Logger.Warn("the compensating action was rejected", "action", a.id, "error", err)
 		return changes
 	}
-	entity := entropy.Entity(entropy.KindAction, string(id))
+	entity := core.Entity(actions.KindAction, string(id))
 	if id == "" || taken(entity) {
 		return changes
 	}
-	state, err := (*entropy.Action)(nil).Next(events)
+	state, err := (*actions.Action)(nil).Next(events)
 	if err != nil {
 		panic(err) // decided events must always apply
 	}
-	return append(changes, entropy.Change{Entity: entity, Events: events, State: state})
+	return append(changes, core.Change{Entity: entity, Events: events, State: state})
 }
 
 // follow resets the timer to match the state, and publishes the order of a new attempt.
@@ -229,7 +231,7 @@ func (a *Actor) follow(c *es.Context) {
 	}
 }
 
-func (a *Actor) live() *entropy.ActionAttempt {
+func (a *Actor) live() *actions.ActionAttempt {
 	if a.action == nil {
 		return nil
 	}
@@ -265,7 +267,7 @@ func (a *Actor) onTick(c *es.Context) {
 		a.arm(c)
 		return
 	}
-	changed, err := a.execute(c, nil, func(x *entropy.Action, now time.Time) ([]entropy.Event, error) {
+	changed, err := a.execute(c, nil, func(x *actions.Action, now time.Time) ([]entropy.Event, error) {
 		if x == nil {
 			return nil, nil
 		}

@@ -7,23 +7,24 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // DispatcherConfig configures a [Dispatcher]. Every field is required.
 type DispatcherConfig struct {
 	// Load calls f with every action that has not ended, the oldest first.
-	Load func(f func(*entropy.Action)) error
+	Load func(f func(*actions.Action)) error
 	// Recent returns at least the most recently finished actions of a command. The dispatcher rebuilds the
 	// command's circuit breaker and rate limiter from them.
-	Recent func(command string) ([]*entropy.Action, error)
-	Rule   func(command string) entropy.CommandPolicy
+	Recent func(command string) ([]*actions.Action, error)
+	Rule   func(command string) actions.CommandPolicy
 	Turn   func(entropy.ActionID) // tells the action's actor that it may be issued
 	Now    func() time.Time
 	Logger *slog.Logger
 }
 
 // Commit carries the new states of the actions that a commit changed, in commit order.
-type Commit struct{ Actions []*entropy.Action }
+type Commit struct{ Actions []*actions.Action }
 
 // Look asks the dispatcher to reevaluate the waiting actions, because the policy or the clock has changed.
 type Look struct{}
@@ -69,8 +70,8 @@ func (d *Dispatcher) load() {
 	line := NewLine(d.cfg.Rule)
 	given := make(map[entropy.ActionID]time.Time)
 	now := d.cfg.Now()
-	open := make(map[string][]*entropy.Action)
-	err := d.cfg.Load(func(a *entropy.Action) {
+	open := make(map[string][]*actions.Action)
+	err := d.cfg.Load(func(a *actions.Action) {
 		line.Follow(a, now)
 		open[a.Spec.Command] = append(open[a.Spec.Command], a)
 	})
@@ -86,7 +87,7 @@ func (d *Dispatcher) load() {
 
 // restoreCommand rebuilds a command's circuit breaker and rate limiter. The open argument lists the command's
 // unfinished actions.
-func (d *Dispatcher) restoreCommand(line *Line, command string, open []*entropy.Action) {
+func (d *Dispatcher) restoreCommand(line *Line, command string, open []*actions.Action) {
 	if rule := d.cfg.Rule(command); rule.BreakAfter == 0 && rule.Rate == 0 {
 		return
 	}
@@ -97,7 +98,7 @@ func (d *Dispatcher) restoreCommand(line *Line, command string, open []*entropy.
 	line.Recall(command, append(open, recent...), d.cfg.Now())
 }
 
-func (d *Dispatcher) follow(actions []*entropy.Action) {
+func (d *Dispatcher) follow(actions []*actions.Action) {
 	if d.line == nil {
 		return // load will read the actions from the journal
 	}

@@ -1,6 +1,6 @@
 // Package action manages the lifecycle of actions (A-4, A-7, H-6, H-7).
 //
-// An [Actor] manages one action. It derives events from the pure state machine of [entropy.Action], appends them to the
+// An [Actor] manages one action. It derives events from the pure state machine of [actions.Action], appends them to the
 // journal and applies them. Only then does it reply, or issue an order: the message that asks an executor to run one
 // attempt of the action. It stays in memory until the action ends, with one timer for the action's TTL and its
 // executor's deadlines.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // executor is a simulated executor of orders. A crash loses its tasks but not its spool, which holds the unacknowledged
@@ -17,7 +17,7 @@ type executor struct {
 	name  string
 	up    bool
 	life  int
-	tasks map[entropy.AttemptID]*task
+	tasks map[actions.AttemptID]*task
 	spool []*message
 }
 
@@ -31,7 +31,7 @@ type task struct {
 // message is a report that is repeated until it is answered.
 type message struct {
 	typ, id  string
-	r        entropy.ActionReport
+	r        actions.ActionReport
 	answered bool
 }
 
@@ -42,7 +42,7 @@ func (e *executor) crash() {
 	e.w.stats["crashes"]++
 	e.up = false
 	e.life++
-	e.tasks = map[entropy.AttemptID]*task{}
+	e.tasks = map[actions.AttemptID]*task{}
 	e.w.after(time.Duration(e.w.r.IntN(20))*time.Second, func() {
 		e.up = true
 		for _, m := range e.spool {
@@ -54,7 +54,7 @@ func (e *executor) crash() {
 }
 
 // tell resends a message until it is answered or the executor crashes.
-func (e *executor) tell(m *message, then func(entropy.ActionVerdict)) {
+func (e *executor) tell(m *message, then func(actions.ActionVerdict)) {
 	life := e.life
 	var again func()
 	tries := 0
@@ -63,7 +63,7 @@ func (e *executor) tell(m *message, then func(entropy.ActionVerdict)) {
 			return
 		}
 		e.w.send(func() {
-			e.w.control.report(m.typ, m.id, m.r, func(v entropy.ActionVerdict) {
+			e.w.control.report(m.typ, m.id, m.r, func(v actions.ActionVerdict) {
 				if e.life != life || m.answered {
 					return
 				}
@@ -78,11 +78,11 @@ func (e *executor) tell(m *message, then func(entropy.ActionVerdict)) {
 	again()
 }
 
-func (e *executor) message(typ string, o entropy.ActionOrder) *message {
+func (e *executor) message(typ string, o actions.ActionOrder) *message {
 	e.w.n++
 	id := fmt.Sprintf("r%d", e.w.n)
 	e.w.reports[id] = o.AttemptID
-	return &message{typ: typ, id: id, r: entropy.ActionReport{ActionID: o.ActionID, AttemptID: o.AttemptID, Executor: e.name}}
+	return &message{typ: typ, id: id, r: actions.ActionReport{ActionID: o.ActionID, AttemptID: o.AttemptID, Executor: e.name}}
 }
 
 // take receives an order and asks the control plane for permission to execute it.
@@ -93,9 +93,9 @@ func (e *executor) take(p *parcel) {
 	}
 	t := &task{parcel: p}
 	e.tasks[o.AttemptID] = t
-	e.tell(e.message(entropy.ActionAcceptedType, o), func(v entropy.ActionVerdict) {
+	e.tell(e.message(actions.ActionAcceptedType, o), func(v actions.ActionVerdict) {
 		p.taken = true
-		if v.Verdict != entropy.ReportAccepted {
+		if v.Verdict != actions.ReportAccepted {
 			delete(e.tasks, o.AttemptID)
 			return
 		}
@@ -110,8 +110,8 @@ func (e *executor) take(p *parcel) {
 func (e *executor) begin(t *task) {
 	t.started = true
 	life := e.life
-	heed := func(v entropy.ActionVerdict) { e.heed(t, v) }
-	e.tell(e.message(entropy.ActionStartedType, t.parcel.order), heed)
+	heed := func(v actions.ActionVerdict) { e.heed(t, v) }
+	e.tell(e.message(actions.ActionStartedType, t.parcel.order), heed)
 	takes := time.Duration(e.w.r.IntN(12000)) * time.Millisecond
 	if e.w.r.IntN(10) == 0 {
 		takes *= 5 // exceed the timeout
@@ -119,7 +119,7 @@ func (e *executor) begin(t *task) {
 	var beat func()
 	beat = func() {
 		if e.life == life && !t.over && e.w.r.IntN(6) > 0 {
-			e.tell(e.message(entropy.ActionProgressType, t.parcel.order), heed)
+			e.tell(e.message(actions.ActionProgressType, t.parcel.order), heed)
 			e.w.after(3*time.Second, beat)
 		}
 	}
@@ -132,12 +132,12 @@ func (e *executor) begin(t *task) {
 }
 
 // heed handles a verdict. If the verdict cancels the task or rejects its report, the executor stops two times out of three.
-func (e *executor) heed(t *task, v entropy.ActionVerdict) {
+func (e *executor) heed(t *task, v actions.ActionVerdict) {
 	switch {
 	case t.over:
 	case v.Cancel && e.w.r.IntN(3) > 0:
-		e.finish(t, entropy.ActionCanceledType)
-	case v.Verdict == entropy.ReportAccepted || e.w.r.IntN(3) == 0:
+		e.finish(t, actions.ActionCanceledType)
+	case v.Verdict == actions.ReportAccepted || e.w.r.IntN(3) == 0:
 	default:
 		t.over = true
 		delete(e.tasks, t.parcel.order.AttemptID)
@@ -149,9 +149,9 @@ func (e *executor) finish(t *task, typ string) {
 	t.over = true
 	delete(e.tasks, t.parcel.order.AttemptID)
 	if typ == "" {
-		typ = entropy.ActionSucceededType
+		typ = actions.ActionSucceededType
 		if e.w.r.IntN(4) == 0 {
-			typ = entropy.ActionFailedType
+			typ = actions.ActionFailedType
 		}
 	}
 	m := e.message(typ, t.parcel.order)

@@ -7,10 +7,11 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 func (a *Actor) onRequest(c *es.Context, m *Request) (*Outcome, error) {
-	changed, err := a.execute(c, m.Operation, func(x *entropy.Action, now time.Time) ([]entropy.Event, error) {
+	changed, err := a.execute(c, m.Operation, func(x *actions.Action, now time.Time) ([]entropy.Event, error) {
 		return m.Asked.Create(x, a.cfg.Rule(m.Asked.Spec.Command), m.Principal, now)
 	})
 	if err != nil {
@@ -20,7 +21,7 @@ func (a *Actor) onRequest(c *es.Context, m *Request) (*Outcome, error) {
 }
 
 func (a *Actor) onSet(c *es.Context, m *Set) (*Outcome, error) {
-	changed, err := a.execute(c, m.Operation, func(x *entropy.Action, now time.Time) ([]entropy.Event, error) {
+	changed, err := a.execute(c, m.Operation, func(x *actions.Action, now time.Time) ([]entropy.Event, error) {
 		if x == nil {
 			return nil, NotFound(a.id)
 		}
@@ -37,10 +38,10 @@ func NotFound(id entropy.ActionID) error {
 	return entropy.Errorf(entropy.CodeNotFound, "action %s not found", id).WithHint("list actions with entropy actions ls")
 }
 
-func (a *Actor) onReport(c *es.Context, m *Report) (entropy.ActionVerdict, error) {
-	v := entropy.ActionVerdict{Report: m.ID, ActionID: m.Report.ActionID,
-		AttemptID: m.Report.AttemptID, Verdict: entropy.ReportRefused, Message: "action not found"}
-	_, err := a.execute(c, nil, func(x *entropy.Action, now time.Time) (events []entropy.Event, err error) {
+func (a *Actor) onReport(c *es.Context, m *Report) (actions.ActionVerdict, error) {
+	v := actions.ActionVerdict{Report: m.ID, ActionID: m.Report.ActionID,
+		AttemptID: m.Report.AttemptID, Verdict: actions.ReportRefused, Message: "action not found"}
+	_, err := a.execute(c, nil, func(x *actions.Action, now time.Time) (events []entropy.Event, err error) {
 		if x == nil {
 			return nil, nil
 		}
@@ -51,11 +52,11 @@ func (a *Actor) onReport(c *es.Context, m *Report) (entropy.ActionVerdict, error
 		return events, err
 	})
 	if err != nil {
-		return entropy.ActionVerdict{}, err
+		return actions.ActionVerdict{}, err
 	}
-	if l := a.live(); l != nil && v.Verdict == entropy.ReportAccepted && l.ID == v.AttemptID {
+	if l := a.live(); l != nil && v.Verdict == actions.ReportAccepted && l.ID == v.AttemptID {
 		a.lastReport = a.cfg.Now()
-		if m.Type == entropy.ActionProgressType {
+		if m.Type == actions.ActionProgressType {
 			a.cfg.Progress(a.id, l.ID, &m.Report, a.lastReport)
 		}
 	}
@@ -64,7 +65,7 @@ func (a *Actor) onReport(c *es.Context, m *Report) (entropy.ActionVerdict, error
 
 // onTurn issues the action under a new attempt ID. If the append fails, the dispatcher sends another Turn.
 func (a *Actor) onTurn(c *es.Context) {
-	_, err := a.execute(c, nil, func(x *entropy.Action, now time.Time) ([]entropy.Event, error) {
+	_, err := a.execute(c, nil, func(x *actions.Action, now time.Time) ([]entropy.Event, error) {
 		if x == nil {
 			return nil, nil
 		}
@@ -72,7 +73,7 @@ func (a *Actor) onTurn(c *es.Context) {
 		if a.cfg.Waits != nil && x.Ready(now) {
 			note = a.cfg.Waits(x)
 		}
-		return x.IssueTo(entropy.AttemptID(entropy.NewID()), note, now)
+		return x.IssueTo(actions.AttemptID(entropy.NewID()), note, now)
 	})
 	if err != nil {
 		a.cfg.Logger.Warn("cannot dispatch an action; retrying later", "action", a.id, "error", err)
@@ -123,7 +124,7 @@ func (a *Actor) onSent(c *es.Context, m *sent) {
 }
 
 // onResend publishes an order again if no executor has accepted it. An empty attempt means the current one.
-func (a *Actor) onResend(c *es.Context, attempt entropy.AttemptID) {
+func (a *Actor) onResend(c *es.Context, attempt actions.AttemptID) {
 	if a.load(c) != nil {
 		return
 	}

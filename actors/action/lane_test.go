@@ -3,12 +3,12 @@ package action
 import (
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 func TestOnlyARulesMessagePassesTheEntitysOtherActions(t *testing.T) {
 	of := func(principal, command string) string {
-		return lane(&entropy.Action{Target: "shop:web", Principal: principal, Spec: entropy.ActionSpec{Command: command}})
+		return lane(&actions.Action{Target: "shop:web", Principal: principal, Spec: actions.ActionSpec{Command: command}})
 	}
 	ticket := of("producer:rules", "open_ticket")
 	if of("producer:rules", "notify_supplier") == ticket {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // plane is one run of the control plane process. Its in-memory state is lost when it is killed.
@@ -19,8 +20,8 @@ type plane struct {
 // boot starts the control plane from the disk.
 func (w *world) boot() {
 	c := &plane{w: w, up: true, heard: map[entropy.ActionID]time.Time{}}
-	c.line = NewLine(func(string) entropy.CommandPolicy {
-		return entropy.CommandPolicy{Rate: 20, Burst: 5, BreakAfter: 40, BreakFor: entropy.Duration(2 * time.Second)}
+	c.line = NewLine(func(string) actions.CommandPolicy {
+		return actions.CommandPolicy{Rate: 20, Burst: 5, BreakAfter: 40, BreakFor: entropy.Duration(2 * time.Second)}
 	})
 	w.control = c
 	for _, id := range w.disk.order {
@@ -29,7 +30,7 @@ func (w *world) boot() {
 			a = w.disk.older[id]
 			w.disk.state[id] = a
 		}
-		if a.State.Terminal() || w.mutant == noRevive && a.State == entropy.ActionStarted {
+		if a.State.Terminal() || w.mutant == noRevive && a.State == actions.ActionStarted {
 			continue
 		}
 		c.heard[id] = w.now
@@ -51,7 +52,7 @@ func (w *world) kill() {
 
 // commit makes events durable. It returns false if the control plane was killed just before or after the write, in
 // which case the request gets no reply.
-func (c *plane) commit(a *entropy.Action, events []entropy.Event) (*entropy.Action, bool) {
+func (c *plane) commit(a *actions.Action, events []entropy.Event) (*actions.Action, bool) {
 	w := c.w
 	if w.chance(2000) {
 		w.kill()
@@ -70,7 +71,7 @@ func (c *plane) commit(a *entropy.Action, events []entropy.Event) (*entropy.Acti
 	}
 	w.disk.state[id], w.disk.log[id] = next, append(w.disk.log[id], events...)
 	c.follow(next)
-	if a != nil && !a.State.Terminal() && next.State == entropy.ActionFailed {
+	if a != nil && !a.State.Terminal() && next.State == actions.ActionFailed {
 		c.consequences(next)
 	}
 	if w.chance(2000) {
@@ -80,19 +81,19 @@ func (c *plane) commit(a *entropy.Action, events []entropy.Event) (*entropy.Acti
 	return next, c.up
 }
 
-func (c *plane) consequences(a *entropy.Action) {
+func (c *plane) consequences(a *actions.Action) {
 	w := c.w
 	if a.DeadLetter() != nil {
 		w.disk.letter[a.ID] = true
 	}
-	id, events, err := a.Compensation(func(string) entropy.CommandPolicy { return entropy.CommandPolicy{} }, w.now)
+	id, events, err := a.Compensation(func(string) actions.CommandPolicy { return actions.CommandPolicy{} }, w.now)
 	if err != nil {
 		w.fail("no compensation: %v", err)
 	}
 	if id == "" || w.disk.state[id] != nil {
 		return
 	}
-	comp, err := (*entropy.Action)(nil).Next(events)
+	comp, err := (*actions.Action)(nil).Next(events)
 	if err != nil {
 		w.fail("the compensation does not follow: %v", err)
 		return
@@ -104,7 +105,7 @@ func (c *plane) consequences(a *entropy.Action) {
 }
 
 // follow passes an action's new state to the Line and sets the action's timer.
-func (c *plane) follow(a *entropy.Action) {
+func (c *plane) follow(a *actions.Action) {
 	if c.w.mutant == noOrder {
 		free := *a
 		free.Target = ""
@@ -145,7 +146,7 @@ func (c *plane) turns() {
 	for _, id := range ids {
 		a := c.w.disk.state[id]
 		c.w.n++
-		events, err := a.Issue(entropy.AttemptID(fmt.Sprintf("t%d", c.w.n)), c.w.now)
+		events, err := a.Issue(actions.AttemptID(fmt.Sprintf("t%d", c.w.n)), c.w.now)
 		if err != nil {
 			c.w.fail("issue: %v", err)
 		}
@@ -163,7 +164,7 @@ func (c *plane) turns() {
 }
 
 // checkTurn checks that no other action on the same entity is active, and that no older one is still waiting.
-func (c *plane) checkTurn(a *entropy.Action) {
+func (c *plane) checkTurn(a *actions.Action) {
 	for _, id := range c.w.disk.order {
 		b := c.w.disk.state[id]
 		if b.Target != a.Target || b.ID == a.ID || b.State.Terminal() {
@@ -184,7 +185,7 @@ func (c *plane) checkTurn(a *entropy.Action) {
 	}
 }
 
-func (c *plane) issue(a *entropy.Action) {
+func (c *plane) issue(a *actions.Action) {
 	if o, _, ok := a.Order(c.w.now); ok {
 		c.w.post(o)
 	}
@@ -219,7 +220,7 @@ func (c *plane) request(raw string, stored time.Time, answer func()) {
 	if known, ok := w.disk.keys[q.Key()]; ok && w.mutant != noKey {
 		id = known
 	}
-	events, err := q.Create(w.disk.state[id], entropy.CommandPolicy{}, "producer:p", w.now)
+	events, err := q.Create(w.disk.state[id], actions.CommandPolicy{}, "producer:p", w.now)
 	if err != nil {
 		w.fail("request: %v", err)
 		return
@@ -245,7 +246,7 @@ func (c *plane) request(raw string, stored time.Time, answer func()) {
 func (c *plane) cancel(key string) {
 	for _, id := range c.w.disk.order {
 		if a := c.w.disk.state[id]; c.up && a.IdempotencyKey == key && a.Compensates == "" {
-			if events, err := a.Set(entropy.ActionCancel, "admin:a", entropy.Operation{}, c.w.now); err == nil && len(events) > 0 {
+			if events, err := a.Set(actions.ActionCancel, "admin:a", entropy.Operation{}, c.w.now); err == nil && len(events) > 0 {
 				c.commit(a, events)
 				c.turns()
 			}
@@ -253,7 +254,7 @@ func (c *plane) cancel(key string) {
 	}
 }
 
-func (c *plane) report(typ, id string, r entropy.ActionReport, answer func(entropy.ActionVerdict)) {
+func (c *plane) report(typ, id string, r actions.ActionReport, answer func(actions.ActionVerdict)) {
 	w := c.w
 	a := w.disk.state[r.ActionID]
 	if !c.up || a == nil {
@@ -267,11 +268,11 @@ func (c *plane) report(typ, id string, r entropy.ActionReport, answer func(entro
 		return
 	}
 	v.AttemptID = original.AttemptID
-	if w.mutant == begunTwice && typ == entropy.ActionAcceptedType && !a.State.Terminal() {
-		v.Verdict = entropy.ReportAccepted
+	if w.mutant == begunTwice && typ == actions.ActionAcceptedType && !a.State.Terminal() {
+		v.Verdict = actions.ReportAccepted
 	}
 	reply := func() {
-		if typ == entropy.ActionSucceededType && v.Verdict == entropy.ReportAccepted {
+		if typ == actions.ActionSucceededType && v.Verdict == actions.ReportAccepted {
 			w.promised[r.ActionID] = original.AttemptID
 		}
 		w.send(func() { answer(v) })
@@ -291,7 +292,7 @@ func (c *plane) report(typ, id string, r entropy.ActionReport, answer func(entro
 		}
 		a = next
 	}
-	if l := a.Live(); l != nil && l.ID == r.AttemptID && v.Verdict == entropy.ReportAccepted {
+	if l := a.Live(); l != nil && l.ID == r.AttemptID && v.Verdict == actions.ReportAccepted {
 		c.heard[a.ID] = w.now
 	}
 	reply()
@@ -299,12 +300,12 @@ func (c *plane) report(typ, id string, r entropy.ActionReport, answer func(entro
 }
 
 // distort alters an executor's report if that is part of the bug (mutant) that this run injects.
-func (c *plane) distort(a *entropy.Action, typ string, r *entropy.ActionReport) {
+func (c *plane) distort(a *actions.Action, typ string, r *actions.ActionReport) {
 	l := a.Live()
 	if l == nil || l.Executor == "" {
 		return
 	}
-	if c.w.mutant == noFence || c.w.mutant == lateFailure && typ == entropy.ActionFailedType {
+	if c.w.mutant == noFence || c.w.mutant == lateFailure && typ == actions.ActionFailedType {
 		r.AttemptID, r.Executor = l.ID, l.Executor
 	}
 }

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/sendactor"
 	"github.com/entropy-fabric/entropy/internal/minheap"
 )
@@ -17,7 +20,7 @@ import (
 // Invariant: an action is in its command's heap at most once, and only while nothing but the command's limits
 // holds it back.
 type Line struct {
-	rule     func(command string) entropy.CommandPolicy
+	rule     func(command string) actions.CommandPolicy
 	all      map[entropy.ActionID]*entry
 	entities map[string]*queue
 	commands map[string]*command
@@ -58,7 +61,7 @@ type command struct {
 }
 
 // NewLine returns an empty line. rule returns the policy of a command.
-func NewLine(rule func(command string) entropy.CommandPolicy) *Line {
+func NewLine(rule func(command string) actions.CommandPolicy) *Line {
 	return &Line{rule: rule, all: make(map[entropy.ActionID]*entry), entities: make(map[string]*queue), commands: make(map[string]*command)}
 }
 
@@ -66,7 +69,7 @@ func NewLine(rule func(command string) entropy.CommandPolicy) *Line {
 func (l *Line) Len() int { return len(l.all) }
 
 // Follow updates the line with an action's new state. Calls must be in commit order.
-func (l *Line) Follow(a *entropy.Action, now time.Time) {
+func (l *Line) Follow(a *actions.Action, now time.Time) {
 	e := l.all[a.ID]
 	if e != nil {
 		if e.version > 0 && a.Version <= e.version {
@@ -79,7 +82,7 @@ func (l *Line) Follow(a *entropy.Action, now time.Time) {
 		l.end(e)
 		return
 	}
-	if a.State == entropy.ActionAwaiting {
+	if a.State == actions.ActionAwaiting {
 		return // it is queued once it is approved
 	}
 	if e == nil {
@@ -95,7 +98,7 @@ func (l *Line) Follow(a *entropy.Action, now time.Time) {
 	if !a.Delayed(now) { // a delayed action is queued when its delay ends
 		l.enqueue(e)
 	}
-	if !e.waits || a.State == entropy.ActionRetrying {
+	if !e.waits || a.State == actions.ActionRetrying {
 		l.markActive(e)
 	}
 	l.offer(e, now)
@@ -107,7 +110,7 @@ func (l *Line) Follow(a *entropy.Action, now time.Time) {
 //
 // The rules' messages have their own key too, so that people are told even while another rule's executor is down. So do the
 // messages to each named actor, so that an ask which waits for a held actor delays only that actor's messages.
-func lane(a *entropy.Action) string {
+func lane(a *actions.Action) string {
 	if to, ok := sendactor.AddressOf(a.Spec.Command, a.Spec.Args); ok && a.Target != "" {
 		return a.Target + " for actor " + to.TenantName() + "/" + to.Actor()
 	}
@@ -115,8 +118,8 @@ func lane(a *entropy.Action) string {
 		return a.Target + " for messages"
 	}
 	switch kind, _ := entropy.SplitEntity(a.Target); kind {
-	case entropy.KindJob, entropy.KindArray, entropy.KindWorker:
-		if a.Tenant != "" && strings.HasPrefix(a.Principal, string(entropy.RolePerson)+":") {
+	case entropy.KindJob, jobs.KindArray, core.KindWorker:
+		if a.Tenant != "" && strings.HasPrefix(a.Principal, string(core.RolePerson)+":") {
 			return a.Target + " for tenant " + a.Tenant
 		}
 	}
@@ -124,7 +127,7 @@ func lane(a *entropy.Action) string {
 }
 
 // ended returns how many attempts of an action are over.
-func ended(a *entropy.Action) int {
+func ended(a *actions.Action) int {
 	n := len(a.Attempts)
 	if a.Live() != nil {
 		n--
@@ -133,7 +136,7 @@ func ended(a *entropy.Action) int {
 }
 
 // recordOutcome records the outcome of a newly ended attempt in the command's circuit breaker.
-func (l *Line) recordOutcome(e *entry, a *entropy.Action, now time.Time) {
+func (l *Line) recordOutcome(e *entry, a *actions.Action, now time.Time) {
 	n := ended(a)
 	if n <= e.countedAttempts {
 		return
@@ -298,7 +301,7 @@ func (l *Line) run(name string, c *command, now time.Time, turns *[]entropy.Acti
 
 // heldUntil returns the earliest time at which an order may be issued, which is now if nothing prevents it. It
 // returns zero while the circuit breaker waits for the outcome of a trial attempt.
-func (c *command) heldUntil(rule *entropy.CommandPolicy, now time.Time) time.Time {
+func (c *command) heldUntil(rule *actions.CommandPolicy, now time.Time) time.Time {
 	switch {
 	case rule.BreakAfter == 0:
 		c.openUntil = time.Time{}
@@ -314,7 +317,7 @@ func (c *command) heldUntil(rule *entropy.CommandPolicy, now time.Time) time.Tim
 }
 
 // fill adds the tokens that have accrued since the last call.
-func (c *command) fill(rule *entropy.CommandPolicy, now time.Time) {
+func (c *command) fill(rule *actions.CommandPolicy, now time.Time) {
 	full := float64(rule.BurstOrDefault())
 	switch {
 	case rule.Rate == 0:

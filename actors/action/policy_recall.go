@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // A command's circuit breaker and rate limiter are not stored. They are rebuilt from the attempts of its
@@ -15,11 +15,11 @@ func (l *Line) Knows(name string) bool { return l.commands[name] != nil }
 
 // Recall rebuilds a command's circuit breaker and rate limiter from the attempts of actions. The actions may be
 // in any order, must be distinct, and must include those that the breaker has already counted.
-func (l *Line) Recall(name string, actions []*entropy.Action, now time.Time) {
+func (l *Line) Recall(name string, past []*actions.Action, now time.Time) {
 	c, rule := l.command(name), l.rule(name)
 	var issued []time.Time
-	var over []entropy.ActionAttempt
-	for _, a := range actions {
+	var over []actions.ActionAttempt
+	for _, a := range past {
 		for _, t := range a.Attempts {
 			issued = append(issued, t.IssuedAt)
 			if t.EndedAt != nil {
@@ -31,7 +31,7 @@ func (l *Line) Recall(name string, actions []*entropy.Action, now time.Time) {
 		}
 	}
 	slices.SortFunc(issued, time.Time.Compare)
-	slices.SortFunc(over, func(a, b entropy.ActionAttempt) int { return a.EndedAt.Compare(*b.EndedAt) })
+	slices.SortFunc(over, func(a, b actions.ActionAttempt) int { return a.EndedAt.Compare(*b.EndedAt) })
 	c.failed, c.openUntil, c.probe, c.at = 0, time.Time{}, "", time.Time{}
 	for _, at := range issued {
 		if !at.After(now) { // after the clock is set back, future timestamps would stall the command
@@ -45,7 +45,7 @@ func (l *Line) Recall(name string, actions []*entropy.Action, now time.Time) {
 	if c.openUntil.IsZero() {
 		return
 	}
-	for _, a := range actions {
+	for _, a := range past {
 		if t := a.Live(); t != nil && l.all[a.ID] != nil && !t.IssuedAt.Before(c.openUntil) {
 			c.probe = a.ID
 		}
@@ -53,11 +53,11 @@ func (l *Line) Recall(name string, actions []*entropy.Action, now time.Time) {
 }
 
 // recordOutcome updates the circuit breaker with the outcome of an attempt.
-func (c *command) recordOutcome(rule *entropy.CommandPolicy, outcome entropy.AttemptOutcome, probe bool, at time.Time) {
+func (c *command) recordOutcome(rule *actions.CommandPolicy, outcome actions.AttemptOutcome, probe bool, at time.Time) {
 	switch outcome {
-	case entropy.AttemptSucceeded:
+	case actions.AttemptSucceeded:
 		c.failed, c.openUntil = 0, time.Time{}
-	case entropy.AttemptFailed, entropy.AttemptLost:
+	case actions.AttemptFailed, actions.AttemptLost:
 		if c.failed++; rule.BreakAfter > 0 && (c.failed >= rule.BreakAfter || probe) {
 			c.openUntil = at.Add(rule.BreakForOrDefault())
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // This file simulates actions under faults. The control plane is killed; the network delays, duplicates, reorders and
@@ -43,17 +44,17 @@ type world struct {
 	disk    disk
 
 	executors []*executor
-	begun     map[entropy.AttemptID]string // the executor that ran each attempt
-	promised  map[entropy.ActionID]entropy.AttemptID
+	begun     map[actions.AttemptID]string // the executor that ran each attempt
+	promised  map[entropy.ActionID]actions.AttemptID
 	stored    map[entropy.ActionID]time.Time
-	reports   map[string]entropy.AttemptID // the attempt that each report belongs to
+	reports   map[string]actions.AttemptID // the attempt that each report belongs to
 	orders    []*parcel                    // not yet taken
 }
 
 // disk holds the data that survives a crash: the state and the events of every action.
 type disk struct {
-	state  map[entropy.ActionID]*entropy.Action
-	older  map[entropy.ActionID]*entropy.Action // earlier states, used to inject the staleState bug
+	state  map[entropy.ActionID]*actions.Action
+	older  map[entropy.ActionID]*actions.Action // earlier states, used to inject the staleState bug
 	log    map[entropy.ActionID][]entropy.Event
 	order  []entropy.ActionID
 	keys   map[string]entropy.ActionID
@@ -82,11 +83,11 @@ func (h *happenings) Pop() any {
 
 func newWorld(seed uint64, m mutant) *world {
 	w := &world{seed: seed, r: rand.New(rand.NewPCG(seed, 7)), now: time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC), mutant: m, stats: map[string]int{},
-		begun: map[entropy.AttemptID]string{}, promised: map[entropy.ActionID]entropy.AttemptID{}, stored: map[entropy.ActionID]time.Time{}, reports: map[string]entropy.AttemptID{},
-		disk: disk{state: map[entropy.ActionID]*entropy.Action{}, older: map[entropy.ActionID]*entropy.Action{}, log: map[entropy.ActionID][]entropy.Event{},
+		begun: map[actions.AttemptID]string{}, promised: map[entropy.ActionID]actions.AttemptID{}, stored: map[entropy.ActionID]time.Time{}, reports: map[string]actions.AttemptID{},
+		disk: disk{state: map[entropy.ActionID]*actions.Action{}, older: map[entropy.ActionID]*actions.Action{}, log: map[entropy.ActionID][]entropy.Event{},
 			keys: map[string]entropy.ActionID{}, letter: map[entropy.ActionID]bool{}}}
 	for i := range 5 {
-		w.executors = append(w.executors, &executor{w: w, name: fmt.Sprintf("e%d", i), up: true, tasks: map[entropy.AttemptID]*task{}})
+		w.executors = append(w.executors, &executor{w: w, name: fmt.Sprintf("e%d", i), up: true, tasks: map[actions.AttemptID]*task{}})
 	}
 	w.boot()
 	return w
@@ -188,11 +189,11 @@ func (w *world) ask(i int) {
 
 // parcel is an order in transit. It goes to any executor of its command, and is redelivered until one acknowledges it.
 type parcel struct {
-	order entropy.ActionOrder
+	order actions.ActionOrder
 	taken bool
 }
 
-func (w *world) post(o entropy.ActionOrder) {
+func (w *world) post(o actions.ActionOrder) {
 	p := &parcel{order: o}
 	w.orders = append(w.orders, p)
 	if len(w.orders) > 200 {
@@ -218,7 +219,7 @@ func (w *world) check(n int) {
 		ends := 0
 		for _, e := range w.disk.log[id] {
 			switch e.Type {
-			case entropy.ActionSucceededType, entropy.ActionFailedType, entropy.ActionCanceledType:
+			case actions.ActionSucceededType, actions.ActionFailedType, actions.ActionCanceledType:
 				ends++
 			}
 		}
@@ -226,7 +227,7 @@ func (w *world) check(n int) {
 		if ends != 1 || !a.State.Terminal() {
 			w.fail("action %s is %s and ended %d times", id, a.State, ends)
 		}
-		replayed, err := (*entropy.Action)(nil).Next(w.disk.log[id])
+		replayed, err := (*actions.Action)(nil).Next(w.disk.log[id])
 		if err != nil || text(replayed) != text(a) {
 			w.fail("a replay of %s gives another action (%v)", id, err)
 		}
@@ -242,7 +243,7 @@ func (w *world) check(n int) {
 		a := w.disk.state[id]
 		won := false
 		for _, t := range a.Attempts {
-			won = won || t.ID == attempt && t.Outcome == entropy.AttemptSucceeded
+			won = won || t.ID == attempt && t.Outcome == actions.AttemptSucceeded
 		}
 		if a.State != entropy.ActionSucceeded || !won {
 			w.fail("the success of %s was answered, and it is %s", id, a.State)
@@ -250,11 +251,11 @@ func (w *world) check(n int) {
 	}
 }
 
-func (w *world) checkEnd(a *entropy.Action) {
+func (w *world) checkEnd(a *actions.Action) {
 	if want := w.stored[a.ID].Add(a.Spec.TTLOrDefault()); a.Compensates == "" && !a.Deadline.Equal(want) {
 		w.fail("the TTL of %s ends at %s, and not at %s", a.ID, a.Deadline, want)
 	}
-	if a.Reason == entropy.FailedExpired && a.FinishedAt.Before(a.Deadline) {
+	if a.Reason == actions.FailedExpired && a.FinishedAt.Before(a.Deadline) {
 		w.fail("action %s expired early", a.ID)
 	}
 	if a.DeadLetter() != nil != w.disk.letter[a.ID] {
@@ -265,10 +266,10 @@ func (w *world) checkEnd(a *entropy.Action) {
 		if t.AcceptedAt != nil && !t.AcceptedAt.Before(a.Deadline) {
 			w.fail("attempt %s was accepted after the TTL", t.ID)
 		}
-		if t.StartedAt != nil && t.Outcome == entropy.AttemptUntaken {
+		if t.StartedAt != nil && t.Outcome == actions.AttemptUntaken {
 			w.fail("attempt %s was started, and is called untaken", t.ID)
 		}
-		if t.Outcome == entropy.AttemptSucceeded {
+		if t.Outcome == actions.AttemptSucceeded {
 			wins++
 			if by := w.begun[t.ID]; by != t.Executor {
 				w.fail("attempt %s succeeded by %s, and %q carried it out", t.ID, t.Executor, by)

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // maxScheduledPerDay is the highest rate, in runs per day, at which the analyzer tries to learn the weekdays and time
@@ -92,8 +92,8 @@ func dueWords(w *wait, zone *time.Location) string {
 // Due lists the runs of an entity's steps that have a learned schedule. For each step, it returns the last run, the
 // runs missed since then, and the next run. An empty entity selects all entities. The result has at most limit entries,
 // sorted by due time. Due scans every series.
-func (a *Analyzer) Due(entity string, now time.Time, limit int) []entropy.EntropyDue {
-	all := []entropy.EntropyDue{}
+func (a *Analyzer) Due(entity string, now time.Time, limit int) []analysis.EntropyDue {
+	all := []analysis.EntropyDue{}
 	for _, s := range a.series.NewestFirst() {
 		if s.days == nil || s.paused || entity != "" && s.entity != entity {
 			continue
@@ -103,7 +103,7 @@ func (a *Analyzer) Due(entity string, now time.Time, limit int) []entropy.Entrop
 			continue
 		}
 		for _, r := range schedule.Runs(now) {
-			d := entropy.EntropyDue{EntityID: s.entity, Step: s.step, Status: r.Status, DueAt: r.At, From: r.From, To: r.To, Until: r.Until,
+			d := analysis.EntropyDue{EntityID: s.entity, Step: s.step, Status: r.Status, DueAt: r.At, From: r.From, To: r.To, Until: r.Until,
 				Window: r.Window.Seconds(), Weekday: r.Weekday().String(), N: r.N, Pooled: r.Pooled}
 			if !r.Ran.IsZero() {
 				ran := r.Ran
@@ -112,7 +112,7 @@ func (a *Analyzer) Due(entity string, now time.Time, limit int) []entropy.Entrop
 			all = append(all, d)
 		}
 	}
-	slices.SortStableFunc(all, func(x, y entropy.EntropyDue) int {
+	slices.SortStableFunc(all, func(x, y analysis.EntropyDue) int {
 		return cmp.Or(x.DueAt.Compare(y.DueAt), cmp.Compare(x.EntityID, y.EntityID), cmp.Compare(x.Step, y.Step))
 	})
 	return all[:min(len(all), max(0, limit))]

@@ -7,17 +7,18 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // Finding converts d to the form used by the ledger, the bus, the rules and the API. The ID is left empty; it comes
 // from the event that records the deviation.
 func (d *Deviation) Finding() entropy.Deviation {
-	return entropy.Deviation{EntityID: d.Entity, CorrelationID: Correlation(d.Entity, d.Step, d.Case(), d.From), DeviationAttrs: entropy.DeviationAttrs{
-		Step: d.Step, Channel: d.Channel, Direction: d.Direction, At: d.At.UTC(), Window: entropy.TimeWindow{From: d.From.UTC(), To: d.To.UTC()},
+	return entropy.Deviation{EntityID: d.Entity, CorrelationID: Correlation(d.Entity, d.Step, d.Case(), d.From), DeviationAttrs: analysis.DeviationAttrs{
+		Step: d.Step, Channel: d.Channel, Direction: d.Direction, At: d.At.UTC(), Window: analysis.TimeWindow{From: d.From.UTC(), To: d.To.UTC()},
 		Bits: Finite(d.Bits), P: Finite(d.P), Limit: Finite(d.Limit), Bounded: d.Bounded, Sensitive: d.Sensitive,
 		N: Finite(d.N), Entropy: Finite(d.Entropy), BaselineEntropy: Finite(d.Normal), JSDBits: Finite(d.JSD),
 		Why: append([]string{}, d.Why...), Examples: append([]string{}, d.Cases...), Repeats: d.Repeats, Expected: Gap(d.Expected),
-		Suggested: []entropy.SuggestedAction{}, Model: entropy.EntropyModel, Size: Finite(d.Size)}}
+		Suggested: []analysis.SuggestedAction{}, Model: analysis.EntropyModel, Size: Finite(d.Size)}}
 }
 
 // Case returns the ID of the case that d is about, or "" if it is not about a single case.
@@ -41,11 +42,11 @@ func Correlation(entity, step, id string, from time.Time) string {
 }
 
 // Gap converts an expectation to its API form. It returns nil if x is nil.
-func Gap(x *baseline.Expectation) *entropy.ExpectedGap {
+func Gap(x *baseline.Expectation) *analysis.ExpectedGap {
 	if x == nil {
 		return nil
 	}
-	return &entropy.ExpectedGap{P50: x.P50.Milliseconds(), P90: x.P90.Milliseconds(), P99: x.P99.Milliseconds(),
+	return &analysis.ExpectedGap{P50: x.P50.Milliseconds(), P90: x.P90.Milliseconds(), P99: x.P99.Milliseconds(),
 		Late: x.Late.Milliseconds(), Missing: x.Missing.Milliseconds(), N: Finite(x.N)}
 }
 

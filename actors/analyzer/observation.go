@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
@@ -98,7 +99,7 @@ func stated(text []byte) (value float64, valued bool, outcome string) {
 }
 
 // OwnPrefix is the type prefix of the events that record the analyzer's findings.
-const OwnPrefix = entropy.FindingPrefix
+const OwnPrefix = core.FindingPrefix
 
 // Reading is the surprisal of one event, in bits. Components that could not be computed are 0.
 type Reading struct {
@@ -137,7 +138,7 @@ type Deviation struct {
 	//   - for an unusual case, those that were later withdrawn;
 	//   - for a lasting deviation, the times that it was reported again because it got worse.
 	Repeats int
-	// Size is how bad a lasting deviation of run times, failures or numbers is; see [entropy.DeviationAttrs].
+	// Size is how bad a lasting deviation of run times, failures or numbers is; see [analysis.DeviationAttrs].
 	Size float64
 
 	Expected *baseline.Expectation // set for late and missing events

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
 	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 )
 
@@ -153,7 +153,7 @@ func (a *Analyzer) outcome(o *Observation, own, all *series) {
 		x.cases = append(x.cases, o.Case)
 	}
 	switch {
-	case o.Source == ownSource && all.entity == entropy.KindWorker: // consecutive failures on a worker may just be a batch of broken jobs
+	case o.Source == ownSource && all.entity == core.KindWorker: // consecutive failures on a worker may just be a batch of broken jobs
 	case o.Source != ownSource && x.failures.n() == 0 && x.failures.length == 0: // this may be the entity's only run, so count it for the kind too
 		a.failure(o, all, kind)
 		a.failure(o, own, kind)

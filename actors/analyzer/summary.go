@@ -5,17 +5,18 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/paths"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // Cases summarizes the recently ended cases of a kind or of one entity. It returns false if there are none.
-func (a *Analyzer) Cases(entity string, variants int) (entropy.EntropyCases, bool) {
+func (a *Analyzer) Cases(entity string, variants int) (analysis.EntropyCases, bool) {
 	kind, id := entropy.SplitEntity(entity)
 	if id == "" {
 		kind = entity
 	}
 	k := a.kinds[kind]
 	if k == nil {
-		return entropy.EntropyCases{}, false
+		return analysis.EntropyCases{}, false
 	}
 	var cases []paths.Case
 	for _, ref := range k.refs[:min(k.ordered, len(k.refs))] {

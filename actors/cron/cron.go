@@ -7,24 +7,26 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Journal is the subset of the journal that the actor uses.
 type Journal interface {
-	Append(ctx context.Context, changes ...entropy.Change) (entropy.Position, error)
-	Documents(ctx context.Context, kind string, f func(entropy.Document) error) error
+	Append(ctx context.Context, changes ...core.Change) (entropy.Position, error)
+	Documents(ctx context.Context, kind string, f func(core.Document) error) error
 }
 
 // Jobs submits and looks up the jobs of schedules. Its methods are called concurrently, outside the actor, and
 // may block.
 type Jobs interface {
 	// FiringID returns the deterministic job ID for the firing at a nominal (scheduled) time.
-	FiringID(s *entropy.Schedule, nominal time.Time) entropy.JobID
+	FiringID(s *schedules.Schedule, nominal time.Time) entropy.JobID
 	// Submit submits the job, array or action of a firing under the given ID. It is idempotent.
-	Submit(ctx context.Context, s *entropy.Schedule, id entropy.JobID, nominal time.Time) error
+	Submit(ctx context.Context, s *schedules.Schedule, id entropy.JobID, nominal time.Time) error
 	// Stands reports whether the job, array or action of a firing exists, and whether it has ended.
-	Stands(ctx context.Context, s *entropy.Schedule, id entropy.JobID) (there, ended bool, err error)
+	Stands(ctx context.Context, s *schedules.Schedule, id entropy.JobID) (there, ended bool, err error)
 }
 
 // Config configures an [Actor]. Every field but Unfinished and Lapsed is required.
@@ -37,10 +39,10 @@ type Config struct {
 
 	// Unfinished returns any job or action of a schedule that has not ended, or "". It is
 	// called like the methods of Jobs. If it is nil, only the last firing can overlap.
-	Unfinished func(ctx context.Context, s *entropy.Schedule) (entropy.JobID, error)
+	Unfinished func(ctx context.Context, s *schedules.Schedule) (entropy.JobID, error)
 	// Lapsed is told why a schedule's firing was missed or refused, and "" when the schedule fires or a user changes it.
 	// It must not block.
-	Lapsed func(s *entropy.Schedule, why string)
+	Lapsed func(s *schedules.Schedule, why string)
 }
 
 const (
@@ -73,21 +75,21 @@ type Actor struct {
 
 // entry is one schedule.
 type entry struct {
-	*entropy.Schedule
-	table *entropy.Timetable // nil if the schedule's time zone is unknown on this host
-	next  time.Time          // when the schedule is next due, or must be checked again; zero if never
+	*schedules.Schedule
+	table *schedules.Timetable // nil if the schedule's time zone is unknown on this host
+	next  time.Time            // when the schedule is next due, or must be checked again; zero if never
 }
 
 // New returns an Actor, which loads the schedules from the journal when it starts.
 func New(cfg Config) *Actor { return &Actor{cfg: cfg} }
 
-// Change modifies one schedule. The reply is a *[entropy.Schedule].
+// Change modifies one schedule. The reply is a *[schedules.Schedule].
 type Change struct {
 	Name string
 	// Decide returns the events of the change, or none to leave the schedule as it is. s is the current state,
 	// or nil if no schedule has ever had this name.
-	Decide    func(s *entropy.Schedule, now time.Time) ([]entropy.Event, error)
-	Operation *entropy.OperationRecord // recorded with the change; may be nil
+	Decide    func(s *schedules.Schedule, now time.Time) ([]entropy.Event, error)
+	Operation *core.OperationRecord // recorded with the change; may be nil
 }
 
 // Look notifies the actor that the clock has been set or has settled.
@@ -124,8 +126,8 @@ func (a *Actor) load() {
 		return
 	}
 	all, living := make(map[string]*entry), 0
-	err := a.cfg.Journal.Documents(context.Background(), entropy.KindSchedule, func(d entropy.Document) error {
-		s := d.(*entropy.Schedule)
+	err := a.cfg.Journal.Documents(context.Background(), schedules.KindSchedule, func(d core.Document) error {
+		s := d.(*schedules.Schedule)
 		all[s.EntityName()] = newEntry(s)
 		if !s.Deleted {
 			living++
@@ -145,7 +147,7 @@ func (a *Actor) load() {
 	}
 }
 
-func newEntry(s *entropy.Schedule) *entry {
+func newEntry(s *schedules.Schedule) *entry {
 	e := &entry{Schedule: s}
 	if s.Deleted {
 		return e
@@ -169,13 +171,13 @@ func (a *Actor) onChange(m *Change) (any, error) {
 	if a.load(); a.all == nil {
 		return nil, entropy.Errorf(entropy.CodeUnavailable, "cannot read the schedules; nothing was changed").WithHint("try again in a few seconds")
 	}
-	var now *entropy.Schedule
+	var now *schedules.Schedule
 	if e := a.all[m.Name]; e != nil {
 		now = e.Schedule
 	}
 	events, err := m.Decide(now, a.cfg.Now())
 	if err == nil && len(events) == 0 && m.Operation != nil { // record the no-op, so that a late duplicate is recognized (J-5)
-		err = a.append([]entropy.Change{{Entity: m.Operation.Entity, Expected: now.Version, Operation: m.Operation}})
+		err = a.append([]core.Change{{Entity: m.Operation.Entity, Expected: now.Version, Operation: m.Operation}})
 	}
 	if err != nil || len(events) == 0 {
 		return now, err
@@ -185,13 +187,13 @@ func (a *Actor) onChange(m *Change) (any, error) {
 		panic(err) // decided events must always apply
 	}
 	born := next.Version == next.Born
-	if born && a.living >= entropy.MaxSchedules {
+	if born && a.living >= schedules.MaxSchedules {
 		return nil, entropy.Errorf(entropy.CodeTooLarge, "the limit of %d schedules has been reached", a.living).
 			WithHint("delete unused schedules; list them with entropy schedule ls")
 	}
 	ch := a.change(m.Name, now, next, events)
 	ch.Operation = m.Operation
-	if err := a.append([]entropy.Change{ch}); err != nil {
+	if err := a.append([]core.Change{ch}); err != nil {
 		return nil, err
 	}
 	switch {
@@ -205,21 +207,21 @@ func (a *Actor) onChange(m *Change) (any, error) {
 	return next, nil
 }
 
-func (a *Actor) lapsed(s *entropy.Schedule, why string) {
+func (a *Actor) lapsed(s *schedules.Schedule, why string) {
 	if a.cfg.Lapsed != nil {
 		a.cfg.Lapsed(s, why)
 	}
 }
 
 // follow updates the entry to the schedule's new state.
-func (e *entry) follow(s *entropy.Schedule) {
+func (e *entry) follow(s *schedules.Schedule) {
 	e.Schedule = s
 	e.plan()
 }
 
 // change builds the journal change that moves a schedule from one state to the next.
-func (a *Actor) change(name string, now, next *entropy.Schedule, events []entropy.Event) entropy.Change {
-	ch := entropy.Change{Entity: entropy.Entity(entropy.KindSchedule, name), Events: events, State: next}
+func (a *Actor) change(name string, now, next *schedules.Schedule, events []entropy.Event) core.Change {
+	ch := core.Change{Entity: core.Entity(schedules.KindSchedule, name), Events: events, State: next}
 	if now != nil {
 		ch.Expected, ch.Before = now.Version, now
 	}
@@ -228,7 +230,7 @@ func (a *Actor) change(name string, now, next *entropy.Schedule, events []entrop
 
 // append writes changes to the journal. After an error that leaves the journal's contents uncertain, the
 // schedules are reloaded.
-func (a *Actor) append(changes []entropy.Change) error {
+func (a *Actor) append(changes []core.Change) error {
 	_, err := a.cfg.Journal.Append(context.Background(), changes...)
 	if err != nil && !retry.Unrecorded(err) {
 		a.all = nil

@@ -1,5 +1,5 @@
 // Package cron submits the jobs of schedules when they are due (J-10, H-12). A single actor owns all schedules
-// and is the only writer of their journal entries. [entropy.Timetable] computes the nominal times, at which a
+// and is the only writer of their journal entries. [schedules.Timetable] computes the nominal times, at which a
 // schedule should fire.
 //
 // A firing is submitted first and recorded afterward. After a crash in between, the actor submits it again and finds

@@ -10,6 +10,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/schedules"
 )
 
 // round holds one step for each schedule that is due. A step submits one firing or skips missed ones; any
@@ -18,17 +20,17 @@ type round struct{ steps []*step }
 
 // step is the work done for one schedule in a round.
 type step struct {
-	schedule   *entropy.Schedule
-	missed     entropy.Missed // firings to skip, unless the first already has a job
-	nominal    time.Time      // scheduled time of the firing to submit if none was missed
-	catchingUp bool           // a catch-up firing, which waits for an unfinished job instead of being skipped
+	schedule   *schedules.Schedule
+	missed     schedules.Missed // firings to skip, unless the first already has a job
+	nominal    time.Time        // scheduled time of the firing to submit if none was missed
+	catchingUp bool             // a catch-up firing, which waits for an unfinished job instead of being skipped
 
 	// The step has one of the following outcomes.
 	rewind   bool
 	wait     bool      // wait for an unfinished job
 	fired    time.Time // scheduled time of the firing that was submitted
 	job      entropy.JobID
-	skip     entropy.Missed // the skipped firings
+	skip     schedules.Missed // the skipped firings
 	why      string
 	overlaps bool  // the firing is skipped because an earlier run has not finished
 	err      error // the step failed and will be retried
@@ -73,7 +75,7 @@ func (e *entry) step(now, outage time.Time) *step {
 		return nil
 	}
 	s := &step{schedule: e.Schedule}
-	if e.Overlap == entropy.OverlapSkip && cmp.Or(e.CatchUp, entropy.CatchUpNone) != entropy.CatchUpNone &&
+	if e.Overlap == schedules.OverlapSkip && cmp.Or(e.CatchUp, schedules.CatchUpNone) != schedules.CatchUpNone &&
 		!outage.After(now) && !e.table.Next(e.Mark).After(outage) {
 		// Run the firings that were missed during the outage one at a time. Ignore later firings until that is done, so
 		// that the backlog cannot grow; they are skipped afterwards as overlaps.
@@ -113,7 +115,7 @@ func (s *step) run(ctx context.Context, cfg *Config) {
 	}
 	id := jobs.FiringID(s.schedule, nominal)
 	there := false
-	if s.missed.Count > 0 || s.schedule.Overlap == entropy.OverlapSkip {
+	if s.missed.Count > 0 || s.schedule.Overlap == schedules.OverlapSkip {
 		there, _, s.err = jobs.Stands(ctx, s.schedule, id)
 	}
 	switch {
@@ -137,8 +139,8 @@ func (s *step) run(ctx context.Context, cfg *Config) {
 }
 
 // overlap returns a job that the schedule's next firing must not overlap, or "".
-func overlap(ctx context.Context, cfg *Config, s *entropy.Schedule) (entropy.JobID, error) {
-	if s.Overlap != entropy.OverlapSkip {
+func overlap(ctx context.Context, cfg *Config, s *schedules.Schedule) (entropy.JobID, error) {
+	if s.Overlap != schedules.OverlapSkip {
 		return "", nil
 	}
 	if s.LastJob != "" { // check the last job first: it is the likeliest to be unfinished, and cheap to find
@@ -164,12 +166,12 @@ func (s *step) submit(ctx context.Context, jobs Jobs, id entropy.JobID) {
 	}
 }
 
-func one(nominal time.Time) entropy.Missed {
-	return entropy.Missed{Count: 1, First: nominal, Last: nominal}
+func one(nominal time.Time) schedules.Missed {
+	return schedules.Missed{Count: 1, First: nominal, Last: nominal}
 }
 
 // events returns the events that record the step's outcome.
-func (s *step) events(now *entropy.Schedule, at time.Time) ([]entropy.Event, error) {
+func (s *step) events(now *schedules.Schedule, at time.Time) ([]entropy.Event, error) {
 	switch {
 	case s.rewind:
 		return now.Rewind(at)
@@ -187,7 +189,7 @@ func (a *Actor) finish(r *round) {
 	if a.all == nil {
 		return // the schedules will be reloaded, and unrecorded steps repeated
 	}
-	var changes []entropy.Change
+	var changes []core.Change
 	var failed error
 	at := a.cfg.Now()
 	for _, s := range r.steps {
@@ -227,11 +229,11 @@ func (a *Actor) finish(r *round) {
 }
 
 // applyCommitted applies committed changes to the in-memory schedules.
-func (a *Actor) applyCommitted(changes []entropy.Change) {
+func (a *Actor) applyCommitted(changes []core.Change) {
 	for i := range changes {
-		s := changes[i].State.(*entropy.Schedule)
+		s := changes[i].State.(*schedules.Schedule)
 		a.all[s.EntityName()].follow(s)
-		if s.Skipped > changes[i].Before.(*entropy.Schedule).Skipped {
+		if s.Skipped > changes[i].Before.(*schedules.Schedule).Skipped {
 			a.cfg.Logger.Info("firings skipped", "schedule", s.EntityName(), "skipped", s.Skipped)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Mutant disables one safeguard, to show that the explorer detects its absence.
@@ -25,34 +26,34 @@ const (
 var Mutants = []Mutant{NoFencing, DuplicateCompletion, DoubleAssign, ForgottenEndsStop, GossipEndsStop, NoRetryIgnored, DependencyOnFailure, IdentityFromBody}
 
 // mutate alters the job and the command so that Decide behaves as if the safeguard were missing.
-func (m Mutant) mutate(j *entropy.Job, cmd entropy.JobCommand) (*entropy.Job, entropy.JobCommand) {
+func (m Mutant) mutate(j *entropy.Job, cmd jobs.JobCommand) (*entropy.Job, jobs.JobCommand) {
 	if m == "" {
 		return j, cmd
 	}
 	switch c := cmd.(type) {
-	case entropy.Complete:
+	case jobs.Complete:
 		if l := j.Lease; m == NoFencing && l != nil && l.Acked {
 			c.AssignmentID, c.WorkerID = l.AssignmentID, l.WorkerID
 			return j, c
 		}
-		if t := attempt(j, c.AssignmentID); m == DuplicateCompletion && t != nil && t.Answer == entropy.VerdictAccepted {
+		if t := attempt(j, c.AssignmentID); m == DuplicateCompletion && t != nil && t.Answer == jobs.VerdictAccepted {
 			n := j.Clone()
 			n.State, n.Lease, n.LastAcked = entropy.Lost, nil, c.AssignmentID
 			again := attempt(n, c.AssignmentID)
 			again.End, again.Answer = entropy.EndLost, ""
 			return n, c
 		}
-	case entropy.Assign:
+	case jobs.Assign:
 		if m == DoubleAssign && j.State == entropy.Assigned {
 			n := j.Clone()
 			n.State, n.Lease = entropy.Pending, nil
 			return n, c
 		}
-	case entropy.EndLease:
+	case jobs.EndLease:
 		n := j.Clone()
 		switch {
-		case m == ForgottenEndsStop && c.Cause == entropy.CauseForgotten, m == GossipEndsStop && c.Cause == entropy.CauseWorkerLost:
-			n.Spec.Disconnect.Worker, c.Before = entropy.DisconnectContinue, 0
+		case m == ForgottenEndsStop && c.Cause == jobs.CauseForgotten, m == GossipEndsStop && c.Cause == jobs.CauseWorkerLost:
+			n.Spec.Disconnect.Worker, c.Before = jobs.DisconnectContinue, 0
 			return n, c
 		case m == NoRetryIgnored:
 			n.Spec.Retry.NoRetry = false
@@ -72,22 +73,22 @@ func (m Mutant) unmutate(j, mutated *entropy.Job) *entropy.Job {
 }
 
 // identify replaces a command's sender with the assignment's owner if m is IdentityFromBody.
-func (m Mutant) identify(j *entropy.Job, cmd entropy.JobCommand) entropy.JobCommand {
+func (m Mutant) identify(j *entropy.Job, cmd jobs.JobCommand) jobs.JobCommand {
 	if m != IdentityFromBody {
 		return cmd
 	}
 	owner := func(id entropy.AssignmentID) entropy.WorkerID { return attempt(j, id).WorkerID }
 	switch c := cmd.(type) {
-	case entropy.Ack:
+	case jobs.Ack:
 		c.WorkerID = owner(c.AssignmentID)
 		return c
-	case entropy.GiveBack:
+	case jobs.GiveBack:
 		c.WorkerID = owner(c.AssignmentID)
 		return c
-	case entropy.Complete:
+	case jobs.Complete:
 		c.WorkerID = owner(c.AssignmentID)
 		return c
-	case entropy.Reattach:
+	case jobs.Reattach:
 		c.WorkerID = owner(c.AssignmentID)
 		return c
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // maxIncarnation bounds how often an agent starts.
@@ -49,9 +50,9 @@ func (w *walker) register(v uint8) {
 	if i < 0 || s.a[i].worker != v || !s.a[i].unheld && s.a[i].inc < s.inc[v] {
 		return
 	}
-	cmd := entropy.EndLease{AssignmentID: name(i), Cause: entropy.CauseForgotten, Before: uint64(s.inc[v]), Eligible: workers, NobodyLeft: w.nobodyLeft(v)}
+	cmd := jobs.EndLease{AssignmentID: name(i), Cause: jobs.CauseForgotten, Before: uint64(s.inc[v]), Eligible: workers, NobodyLeft: w.nobodyLeft(v)}
 	if s.boot[v] {
-		cmd.Cause = entropy.CauseRebooted
+		cmd.Cause = jobs.CauseRebooted
 	}
 	w.decide(fmt.Sprintf("the registration of w%d does not name a%d", v, i), cmd, epoch, nil)
 }
@@ -59,22 +60,22 @@ func (w *walker) register(v uint8) {
 // tryRequests tries the commands that come from users, preemption and timers.
 func (w *walker) tryRequests() {
 	j := w.s.job
-	w.decide("cancel", entropy.Cancel{}, epoch, nil)
+	w.decide("cancel", jobs.Cancel{}, epoch, nil)
 	if !w.s.held && !j.Spec.Preemptible { // combining the two adds many states but no new behavior
-		w.decide("hold", entropy.Hold{}, epoch, func(n *state, d *entropy.Decision, err error) *broken {
+		w.decide("hold", jobs.Hold{}, epoch, func(n *state, d *jobs.Decision, err error) *broken {
 			n.held = err == nil
 			return nil
 		})
 	}
 	if j.Held {
-		w.decide("unhold", entropy.Unhold{}, epoch, nil)
+		w.decide("unhold", jobs.Unhold{}, epoch, nil)
 	}
 	if i := w.s.live(); i >= 0 && j.Spec.Preemptible {
-		w.decide(fmt.Sprintf("preempt a%d", i), entropy.Preempt{AssignmentID: name(i)}, epoch, nil)
+		w.decide(fmt.Sprintf("preempt a%d", i), jobs.Preempt{AssignmentID: name(i)}, epoch, nil)
 	}
 	if at := j.WakeAt(); !at.IsZero() {
-		w.decide("wake", entropy.Wake{}, at, nil)
-		w.decide("wake too early", entropy.Wake{}, epoch.Add(-1), func(n *state, d *entropy.Decision, err error) *broken {
+		w.decide("wake", jobs.Wake{}, at, nil)
+		w.decide("wake too early", jobs.Wake{}, epoch.Add(-1), func(n *state, d *jobs.Decision, err error) *broken {
 			if len(d.Events) > 0 {
 				return breaks("INV-17", "a wake before its time does %s", d.Events[0].Type)
 			}
@@ -94,26 +95,26 @@ func (w *walker) upstream() {
 			n.up = &up
 			w.add("the job before it has "+string(end), n, false, false, nil)
 		}
-		w.decide("settle: it is open", entropy.Settle{Open: 1}, epoch, nil)
+		w.decide("settle: it is open", jobs.Settle{Open: 1}, epoch, nil)
 		return
 	}
-	settle := entropy.Settle{}
+	settle := jobs.Settle{}
 	if s.up.State != entropy.Succeeded && w.cfg.Mutant != DependencyOnFailure {
 		settle.Broken = "it has " + string(s.up.State)
 	}
 	w.decide("settle", settle, epoch, nil)
-	w.decide("settle by an old look", entropy.Settle{Open: 1}, epoch, nil)
+	w.decide("settle by an old look", jobs.Settle{Open: 1}, epoch, nil)
 }
 
 // forged sends each assignment's messages from the wrong worker. They must have no effect.
 func (w *walker) forged() {
 	for i := range w.s.n {
 		thief := workerName(1 - w.s.a[i].worker)
-		cmds := []entropy.JobCommand{
-			entropy.Ack{AssignmentID: name(i), WorkerID: thief},
-			entropy.GiveBack{AssignmentID: name(i), WorkerID: thief, Cause: entropy.CauseRefused},
-			entropy.Complete{Completion: entropy.Completion{AssignmentID: name(i), Outcome: entropy.OutcomeSucceeded}, WorkerID: thief},
-			entropy.Reattach{AssignmentID: name(i), WorkerID: thief, TTL: ttl},
+		cmds := []jobs.JobCommand{
+			jobs.Ack{AssignmentID: name(i), WorkerID: thief},
+			jobs.GiveBack{AssignmentID: name(i), WorkerID: thief, Cause: jobs.CauseRefused},
+			jobs.Complete{Completion: jobs.Completion{AssignmentID: name(i), Outcome: jobs.OutcomeSucceeded}, WorkerID: thief},
+			jobs.Reattach{AssignmentID: name(i), WorkerID: thief, TTL: ttl},
 		}
 		for _, cmd := range cmds {
 			if d, _ := w.s.job.Decide(w.cfg.Mutant.identify(w.s.job, cmd), epoch); len(d.Events) > 0 {

@@ -1,6 +1,9 @@
 package explore
 
-import "github.com/entropy-fabric/entropy"
+import (
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+)
 
 // spec returns a job whose retry budgets can be exhausted within two assignments.
 func spec(edit func(s *entropy.JobSpec)) entropy.JobSpec {
@@ -10,11 +13,11 @@ func spec(edit func(s *entropy.JobSpec)) entropy.JobSpec {
 }
 
 func plain(*entropy.JobSpec)  {}
-func stop(s *entropy.JobSpec) { s.Disconnect.Worker = entropy.DisconnectStop }
+func stop(s *entropy.JobSpec) { s.Disconnect.Worker = jobs.DisconnectStop }
 func noRetry(s *entropy.JobSpec) {
 	s.Retry = entropy.RetryPolicy{MaxAttempts: 1, MaxLosses: 1, NoRetry: true}
 }
-func discard(s *entropy.JobSpec)     { s.Disconnect.LateResult = entropy.LateDiscard }
+func discard(s *entropy.JobSpec)     { s.Disconnect.LateResult = jobs.LateDiscard }
 func preemptible(s *entropy.JobSpec) { s.Preemptible = true }
 func waiting(s *entropy.JobSpec)     { s.After = []entropy.Dependency{{Job: "up"}} }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // shadow is an independent, simpler model of the job, built only from its events.
@@ -34,7 +35,7 @@ func breaks(invariant, format string, args ...any) *broken {
 }
 
 // follow checks and applies one job event. made is the number of assignments, including any that the event creates.
-func (h *shadow) follow(e *entropy.JobEvent, spec *entropy.JobSpec, made int) *broken {
+func (h *shadow) follow(e *jobs.JobEvent, spec *entropy.JobSpec, made int) *broken {
 	a := &e.Attrs
 	i := int8(-1)
 	if a.AssignmentID != "" {
@@ -55,7 +56,7 @@ func (h *shadow) follow(e *entropy.JobEvent, spec *entropy.JobSpec, made int) *b
 			return breaks("INV-5", "%s is assigned as attempt %d while %d is live", a.AssignmentID, a.Attempt, h.live)
 		}
 		h.live = i
-	case entropy.JobStarted:
+	case jobs.JobStarted:
 		if i != h.live {
 			return breaks("INV-6", "%s starts and %d is live", a.AssignmentID, h.live)
 		}
@@ -64,9 +65,9 @@ func (h *shadow) follow(e *entropy.JobEvent, spec *entropy.JobSpec, made int) *b
 		}
 		h.acked |= bit(i)
 		h.lastAcked = i
-	case entropy.JobReleased, entropy.JobLost, entropy.JobAttemptFailed, entropy.JobPreempted:
+	case entropy.JobReleased, entropy.JobLost, jobs.JobAttemptFailed, jobs.JobPreempted:
 		return h.leave(e, i)
-	case entropy.JobReattached, entropy.JobLateFailure:
+	case jobs.JobReattached, jobs.JobLateFailure:
 		return h.comeBack(e, i)
 	case entropy.JobSucceeded, entropy.JobFailed, entropy.JobCanceled:
 		return h.end(e, i)
@@ -75,11 +76,11 @@ func (h *shadow) follow(e *entropy.JobEvent, spec *entropy.JobSpec, made int) *b
 }
 
 // leave ends the live attempt.
-func (h *shadow) leave(e *entropy.JobEvent, i int8) *broken {
+func (h *shadow) leave(e *jobs.JobEvent, i int8) *broken {
 	if i != h.live || (h.acked&bit(i) == 0) != (e.Type == entropy.JobReleased) {
 		return breaks("INV-6", "%s of a%d while %d is live", e.Type, i, h.live)
 	}
-	if e.Type == entropy.JobPreempted && e.Attrs.Counted != "" {
+	if e.Type == jobs.JobPreempted && e.Attrs.Counted != "" {
 		return breaks("INV-11", "preemption spends a budget")
 	}
 	h.count(e, i)
@@ -88,14 +89,14 @@ func (h *shadow) leave(e *entropy.JobEvent, i int8) *broken {
 }
 
 // comeBack applies a reattachment or late failure of an attempt whose lease had ended.
-func (h *shadow) comeBack(e *entropy.JobEvent, i int8) *broken {
+func (h *shadow) comeBack(e *jobs.JobEvent, i int8) *broken {
 	if i != h.lastAcked || i == h.live {
 		return breaks("INV-6", "%s of a%d, the last ACKed is %d, live is %d", e.Type, i, h.lastAcked, h.live)
 	}
 	h.failures &^= bit(i)
 	h.losses &^= bit(i)
 	h.count(e, i)
-	if e.Type == entropy.JobReattached {
+	if e.Type == jobs.JobReattached {
 		if h.decided&bit(i) != 0 {
 			return breaks("INV-6", "a%d is reattached after its completion was decided", i)
 		}
@@ -104,7 +105,7 @@ func (h *shadow) comeBack(e *entropy.JobEvent, i int8) *broken {
 	return nil
 }
 
-func (h *shadow) end(e *entropy.JobEvent, i int8) *broken {
+func (h *shadow) end(e *jobs.JobEvent, i int8) *broken {
 	h.ended = true
 	switch {
 	case i < 0 && e.Type == entropy.JobSucceeded:
@@ -122,11 +123,11 @@ func (h *shadow) end(e *entropy.JobEvent, i int8) *broken {
 	return nil
 }
 
-func (h *shadow) count(e *entropy.JobEvent, i int8) {
+func (h *shadow) count(e *jobs.JobEvent, i int8) {
 	switch e.Attrs.Counted {
-	case entropy.CountFailure:
+	case jobs.CountFailure:
 		h.failures |= bit(i)
-	case entropy.CountLoss:
+	case jobs.CountLoss:
 		h.losses |= bit(i)
 	}
 }
@@ -144,7 +145,7 @@ func (s *state) agrees() *broken {
 	if int8(s.live()) != h.live || h.ended != j.State.Terminal() {
 		return breaks("INV-3", "the lease is a%d's on record, a%d's by the events", s.live(), h.live)
 	}
-	if j.Spec.Disconnect.Worker != entropy.DisconnectStop {
+	if j.Spec.Disconnect.Worker != jobs.DisconnectStop {
 		return nil
 	}
 	running := 0

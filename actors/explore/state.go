@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 const (
@@ -35,7 +36,7 @@ type assignment struct {
 	outcome   Outcome // once it has ended
 	spooled   bool    // the result is in the worker's spool
 	unheld    bool    // the newest registration of its worker does not list it
-	verdict   entropy.Verdict
+	verdict   jobs.Verdict
 }
 
 // Outcome is how an execution ended.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // epoch is the timestamp of every command except timer wake-ups.
@@ -37,7 +38,7 @@ func (w *walker) add(step string, n *state, moved, command bool, b *broken) {
 }
 
 // decide runs a command on a copy of the state. It passes the result to the callback, which may update the environment.
-func (w *walker) decide(step string, cmd entropy.JobCommand, now time.Time, then func(n *state, d *entropy.Decision, err error) *broken) {
+func (w *walker) decide(step string, cmd jobs.JobCommand, now time.Time, then func(n *state, d *jobs.Decision, err error) *broken) {
 	n := w.s.clone()
 	base, cmd := w.cfg.Mutant.mutate(n.job, cmd)
 	d, err := base.Decide(cmd, now)
@@ -49,7 +50,7 @@ func (w *walker) decide(step string, cmd entropy.JobCommand, now time.Time, then
 		}
 		n.job = next
 		made := n.n
-		if _, ok := cmd.(entropy.Assign); ok {
+		if _, ok := cmd.(jobs.Assign); ok {
 			made++
 		}
 		for i := range d.Events {
@@ -101,7 +102,7 @@ func (w *walker) expand() {
 }
 
 func (w *walker) submit() {
-	w.decide("submit", entropy.Submit{Spec: w.cfg.Spec, SpecHash: "h", Blocked: w.s.up != nil}, epoch, nil)
+	w.decide("submit", jobs.Submit{Spec: w.cfg.Spec, SpecHash: "h", Blocked: w.s.up != nil}, epoch, nil)
 }
 
 func (w *walker) assign(v uint8) {
@@ -109,8 +110,8 @@ func (w *walker) assign(v uint8) {
 	if s.reg[v] == 0 || s.job.State != entropy.Pending && w.cfg.Mutant != DoubleAssign {
 		return
 	}
-	cmd := entropy.Assign{AssignmentID: name(s.n), WorkerID: workerName(v), Incarnation: uint64(s.reg[v]), TTL: ttl}
-	w.decide(fmt.Sprintf("assign a%d to w%d", s.n, v), cmd, epoch, func(n *state, d *entropy.Decision, err error) *broken {
+	cmd := jobs.Assign{AssignmentID: name(s.n), WorkerID: workerName(v), Incarnation: uint64(s.reg[v]), TTL: ttl}
+	w.decide(fmt.Sprintf("assign a%d to w%d", s.n, v), cmd, epoch, func(n *state, d *jobs.Decision, err error) *broken {
 		if err == nil {
 			n.a[n.n] = assignment{worker: v, inc: s.reg[v]}
 			n.n++
@@ -130,12 +131,12 @@ func (w *walker) ack(i int) {
 	if s.inc[a.worker] != a.inc {
 		return
 	}
-	cmd := entropy.Ack{AssignmentID: name(i), WorkerID: workerName(a.worker)}
+	cmd := jobs.Ack{AssignmentID: name(i), WorkerID: workerName(a.worker)}
 	for _, answered := range []bool{true, false} {
 		if answered && a.started {
 			continue
 		}
-		w.decide(fmt.Sprintf("ack a%d, answered: %t", i, answered), cmd, epoch, func(n *state, d *entropy.Decision, err error) *broken {
+		w.decide(fmt.Sprintf("ack a%d, answered: %t", i, answered), cmd, epoch, func(n *state, d *jobs.Decision, err error) *broken {
 			if err == nil && answered {
 				n.a[i].started, n.a[i].executing = true, true
 			}
@@ -146,12 +147,12 @@ func (w *walker) ack(i int) {
 
 func (w *walker) release(i int) {
 	a := &w.s.a[i]
-	for _, cause := range []entropy.Cause{entropy.CauseNoAck, entropy.CauseRefused} {
-		if cause == entropy.CauseRefused && a.started {
+	for _, cause := range []jobs.Cause{jobs.CauseNoAck, jobs.CauseRefused} {
+		if cause == jobs.CauseRefused && a.started {
 			continue // a worker never refuses an attempt that it has started
 		}
-		cmd := entropy.GiveBack{AssignmentID: name(i), WorkerID: workerName(a.worker),
-			Cause: cause, NobodyLeft: cause == entropy.CauseRefused && w.nobodyLeft(a.worker)}
+		cmd := jobs.GiveBack{AssignmentID: name(i), WorkerID: workerName(a.worker),
+			Cause: cause, NobodyLeft: cause == jobs.CauseRefused && w.nobodyLeft(a.worker)}
 		w.decide(fmt.Sprintf("release a%d: %s", i, cause), cmd, epoch, nil)
 	}
 }
@@ -162,17 +163,17 @@ func (w *walker) nobodyLeft(v uint8) bool { return w.s.job.Excludes(workerName(1
 // leaseEnds expires the lease. A job with the stop policy has always stopped by then.
 func (w *walker) leaseEnds(i int) {
 	a := &w.s.a[i]
-	if w.s.job.Spec.Disconnect.Worker == entropy.DisconnectStop && a.executing {
+	if w.s.job.Spec.Disconnect.Worker == jobs.DisconnectStop && a.executing {
 		return
 	}
-	cmd := entropy.EndLease{AssignmentID: name(i), Cause: entropy.CauseLeaseExpired, Eligible: workers, NobodyLeft: w.nobodyLeft(a.worker)}
+	cmd := jobs.EndLease{AssignmentID: name(i), Cause: jobs.CauseLeaseExpired, Eligible: workers, NobodyLeft: w.nobodyLeft(a.worker)}
 	w.decide(fmt.Sprintf("the lease of a%d expires", i), cmd, epoch, nil)
 }
 
 // rumor makes gossip wrongly declare a running attempt's worker dead.
 func (w *walker) rumor(i int) {
 	if a := &w.s.a[i]; a.executing {
-		cmd := entropy.EndLease{AssignmentID: name(i), Cause: entropy.CauseWorkerLost, Eligible: workers, NobodyLeft: w.nobodyLeft(a.worker)}
+		cmd := jobs.EndLease{AssignmentID: name(i), Cause: jobs.CauseWorkerLost, Eligible: workers, NobodyLeft: w.nobodyLeft(a.worker)}
 		w.decide(fmt.Sprintf("gossip takes the worker of a%d for dead", i), cmd, epoch, nil)
 	}
 }
@@ -196,22 +197,22 @@ func (w *walker) complete(i int) {
 	if a.outcome == nothing {
 		return
 	}
-	c := entropy.Completion{JobID: "j", AssignmentID: name(i), SpoolID: "s", CompletionSeq: uint64(i + 1), Outcome: entropy.OutcomeSucceeded}
+	c := jobs.Completion{JobID: "j", AssignmentID: name(i), SpoolID: "s", CompletionSeq: uint64(i + 1), Outcome: jobs.OutcomeSucceeded}
 	switch a.outcome {
 	case Failed:
-		c.Outcome, c.Reason = entropy.OutcomeFailed, entropy.ReasonExit
+		c.Outcome, c.Reason = jobs.OutcomeFailed, entropy.ReasonExit
 	case Broke:
-		c.Outcome, c.Reason = entropy.OutcomeFailed, entropy.ReasonWorkerError
+		c.Outcome, c.Reason = jobs.OutcomeFailed, entropy.ReasonWorkerError
 	case Stopped:
-		c.Outcome, c.Reason = entropy.OutcomeStopped, w.stopReason()
+		c.Outcome, c.Reason = jobs.OutcomeStopped, w.stopReason()
 	}
-	cmd := entropy.Complete{Completion: c, WorkerID: workerName(a.worker), Eligible: workers, NobodyLeft: w.nobodyLeft(a.worker)}
-	w.decide(fmt.Sprintf("complete a%d: %s", i, a.outcome), cmd, epoch, func(n *state, d *entropy.Decision, err error) *broken {
+	cmd := jobs.Complete{Completion: c, WorkerID: workerName(a.worker), Eligible: workers, NobodyLeft: w.nobodyLeft(a.worker)}
+	w.decide(fmt.Sprintf("complete a%d: %s", i, a.outcome), cmd, epoch, func(n *state, d *jobs.Decision, err error) *broken {
 		m := &n.a[i]
 		switch {
 		case err != nil:
 			return breaks("INV-10", "the completion of a%d is refused: %v", i, err)
-		case d.Verdict == entropy.VerdictNotFound:
+		case d.Verdict == jobs.VerdictNotFound:
 			return breaks("INV-1", "the machine knows nothing of a%d", i)
 		case m.verdict != "" && m.verdict != d.Verdict:
 			return breaks("INV-6", "the completion of a%d was %s and is %s", i, m.verdict, d.Verdict)
@@ -240,6 +241,6 @@ func (w *walker) heartbeat(i int) {
 	if !a.started || a.inc > w.s.reg[a.worker] {
 		return
 	}
-	cmd := entropy.Reattach{AssignmentID: name(i), WorkerID: workerName(a.worker), Incarnation: uint64(w.s.reg[a.worker]), TTL: ttl}
+	cmd := jobs.Reattach{AssignmentID: name(i), WorkerID: workerName(a.worker), Incarnation: uint64(w.s.reg[a.worker]), TTL: ttl}
 	w.decide(fmt.Sprintf("a heartbeat names a%d", i), cmd, epoch, nil)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // maxWait bounds every long poll of a worker.
@@ -25,8 +26,8 @@ type claimed struct {
 	seq         uint64
 	incarnation uint64
 	reply       es.Reply // set only for a replayed claim; other callers are in openClaim.waiters
-	assignments []entropy.Assignment
-	ahead       []entropy.Assignment // prefetched jobs; they expire, so a repeated claim does not get them
+	assignments []jobs.Assignment
+	ahead       []jobs.Assignment // prefetched jobs; they expire, so a repeated claim does not get them
 	err         error
 }
 
@@ -67,7 +68,7 @@ func (s *Session) openClaim(c *es.Context, m *Claim, reply es.Reply) {
 	if s.claim != nil && !s.claim.done {
 		s.cfg.Claims.Withdraw(s.id)
 		for _, w := range s.claim.waiters {
-			w.Send(&entropy.ClaimReply{Epoch: s.cfg.Epoch}, nil)
+			w.Send(&jobs.ClaimReply{Epoch: s.cfg.Epoch}, nil)
 		}
 	}
 	s.claim = &openClaim{seq: m.ClaimSeq, waiters: []es.Reply{reply}}
@@ -86,9 +87,9 @@ func (s *Session) openClaim(c *es.Context, m *Claim, reply es.Reply) {
 				return &claimed{seq: r.ClaimSeq, incarnation: r.Incarnation, err: olderClaim(r.ClaimSeq, seq)}
 			}
 		}
-		jobs, ahead, err := s.askScheduler(worker, r)
-		out := &claimed{seq: r.ClaimSeq, incarnation: r.Incarnation, err: err, ahead: ahead, assignments: make([]entropy.Assignment, 0, len(jobs))}
-		for _, j := range jobs {
+		picked, ahead, err := s.askScheduler(worker, r)
+		out := &claimed{seq: r.ClaimSeq, incarnation: r.Incarnation, err: err, ahead: ahead, assignments: make([]jobs.Assignment, 0, len(picked))}
+		for _, j := range picked {
 			if j.Spec.Nodes == nil { // fast path for a single-node job, which avoids a temporary slice
 				out.assignments = append(out.assignments, j.AssignmentOf(j.Lease.AssignmentID))
 			} else {
@@ -100,7 +101,7 @@ func (s *Session) openClaim(c *es.Context, m *Claim, reply es.Reply) {
 }
 
 // askScheduler forwards a claim to the scheduler. It runs on another goroutine than Receive.
-func (s *Session) askScheduler(w *entropy.Worker, r entropy.ClaimRequest) (jobs []*entropy.Job, ahead []entropy.Assignment, err error) {
+func (s *Session) askScheduler(w *jobs.Worker, r jobs.ClaimRequest) (jobs []*entropy.Job, ahead []jobs.Assignment, err error) {
 	if c, ok := s.cfg.Claims.(claimsAhead); ok {
 		return c.ClaimAhead(context.Background(), w, r)
 	}
@@ -119,7 +120,7 @@ func (s *Session) replay(m *Claim, items []entropy.Held, reply es.Reply) *claime
 			out.err = err
 			return out
 		case j == nil:
-			out.assignments = append(out.assignments, entropy.Assignment{JobID: h.JobID, AssignmentID: h.AssignmentID, Revoked: true})
+			out.assignments = append(out.assignments, jobs.Assignment{JobID: h.JobID, AssignmentID: h.AssignmentID, Revoked: true})
 		default:
 			out.assignments = append(out.assignments, j.AssignmentOf(h.AssignmentID))
 		}
@@ -139,7 +140,7 @@ func (s *Session) dropClaim() {
 }
 
 func (s *Session) onClaimed(m *claimed) {
-	answer := &entropy.ClaimReply{Assignments: m.assignments, Ahead: m.ahead, Epoch: s.cfg.Epoch}
+	answer := &jobs.ClaimReply{Assignments: m.assignments, Ahead: m.ahead, Epoch: s.cfg.Epoch}
 	m.reply.Send(answer, m.err)
 	cl := s.claim
 	if cl == nil || cl.seq != m.seq || cl.done || m.incarnation != s.worker.Incarnation {

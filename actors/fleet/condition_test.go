@@ -4,18 +4,18 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func TestAnOldWorkerWithAFullDiskIsUnfit(t *testing.T) {
 	for _, c := range []struct {
-		beat entropy.Heartbeat
+		beat jobs.Heartbeat
 		want string
 	}{
-		{entropy.Heartbeat{}, ""},
-		{entropy.Heartbeat{Load: &entropy.Load{DiskFree: minDiskFree}}, ""},
-		{entropy.Heartbeat{Load: &entropy.Load{}}, "its disk is full"},
-		{entropy.Heartbeat{Load: &entropy.Load{}, Unfit: "its own reason"}, "its own reason"},
+		{jobs.Heartbeat{}, ""},
+		{jobs.Heartbeat{Load: &jobs.Load{DiskFree: minDiskFree}}, ""},
+		{jobs.Heartbeat{Load: &jobs.Load{}}, "its disk is full"},
+		{jobs.Heartbeat{Load: &jobs.Load{}, Unfit: "its own reason"}, "its own reason"},
 	} {
 		if got, _, _ := strings.Cut(conditionOf(&c.beat), ":"); got != c.want {
 			t.Errorf("load %+v: got %q, want %q", c.beat.Load, got, c.want)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 const (
@@ -17,7 +18,7 @@ const (
 
 // refusedHost is a host that presented a worker's key and was not admitted.
 type refusedHost struct {
-	entropy.WorkerHost
+	jobs.WorkerHost
 	first, last time.Duration // its first and last refusal, by the Listening clock
 }
 
@@ -28,7 +29,7 @@ func (s *Session) admit(m *Register) error {
 		return nil // Worker.Register checks another key or a reused nonce; a local worker is no copy
 	}
 	now, host := s.cfg.Listening(), m.Host()
-	err := s.worker.Admit(host, entropy.WorkerPresence{Met: s.met, Contested: s.cfg.Registry.contested(s.id, host),
+	err := s.worker.Admit(host, jobs.WorkerPresence{Met: s.met, Contested: s.cfg.Registry.contested(s.id, host),
 		Silence: now - max(s.heard, s.checked), Heartbeat: s.cfg.Heartbeat, LeaseTTL: s.cfg.LeaseTTL})
 	if err != nil && s.cfg.Registry.refuse(s.id, host, now) {
 		s.cfg.Logger.Warn("a second host uses a worker's key", "worker", s.id, "holder", s.worker.Host().String(), "refused", host.String())
@@ -37,7 +38,7 @@ func (s *Session) admit(m *Register) error {
 }
 
 // refuse records a host that was not admitted, and reports whether it is new.
-func (r *Registry) refuse(id entropy.WorkerID, h entropy.WorkerHost, listening time.Duration) bool {
+func (r *Registry) refuse(id entropy.WorkerID, h jobs.WorkerHost, listening time.Duration) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	list := r.refused[id]
@@ -51,14 +52,14 @@ func (r *Registry) refuse(id entropy.WorkerID, h entropy.WorkerHost, listening t
 
 // contested reports whether the worker has been heard from since host h first tried to register with the worker's key
 // and was refused. If so, h is a second machine, and not the worker after a reboot.
-func (r *Registry) contested(id entropy.WorkerID, h entropy.WorkerHost) bool {
+func (r *Registry) contested(id entropy.WorkerID, h jobs.WorkerHost) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return slices.ContainsFunc(r.refused[id], func(o refusedHost) bool { return o.Same(h) && r.workers[id].heard > o.first })
 }
 
 // admitted forgets the refusals of a host that has registered, under whatever name.
-func (r *Registry) admitted(h entropy.WorkerHost) {
+func (r *Registry) admitted(h jobs.WorkerHost) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, list := range r.refused {
@@ -70,8 +71,8 @@ func (r *Registry) admitted(h entropy.WorkerHost) {
 
 // copies returns the hosts that recently presented the key of a live worker and were refused. A host that could be the same
 // machine after a quick reboot is included only if the original has been heard from since. The caller holds the lock.
-func (r *Registry) copies(s *workerEntry) (hosts []entropy.WorkerHost) {
-	if s.worker.State != entropy.WorkerAlive {
+func (r *Registry) copies(s *workerEntry) (hosts []jobs.WorkerHost) {
+	if s.worker.State != jobs.WorkerAlive {
 		return nil
 	}
 	for _, h := range r.refused[s.worker.ID] {

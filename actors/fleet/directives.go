@@ -7,13 +7,14 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // stopAssignment asks a session to tell its worker to stop an assignment.
-type stopAssignment struct{ entropy.StopDirective }
+type stopAssignment struct{ jobs.StopDirective }
 
 // recallGrants asks a session to make its worker give back the jobs that it has queued locally but not started; see
-// [entropy.Grant].
+// [jobs.Grant].
 type recallGrants struct{}
 
 // notify asks a session to answer its worker's poll for directives.
@@ -31,7 +32,7 @@ type directives struct {
 	recall  uint64
 	polls   []waiting
 
-	evacuation entropy.EvacuationOrder // zero if there is none
+	evacuation jobs.EvacuationOrder // zero if there is none
 	clock      func() time.Time
 }
 
@@ -51,18 +52,18 @@ func newDirectives(clock func() time.Time) directives {
 	return directives{version: 1, clock: clock, stops: make(map[entropy.AssignmentID]*stop)}
 }
 
-func (d *directives) now() entropy.Directives {
-	out := entropy.Directives{Version: d.version, Drain: d.drain, Evacuate: d.order(), Save: d.saveList(), Recall: d.recall}
+func (d *directives) now() jobs.Directives {
+	out := jobs.Directives{Version: d.version, Drain: d.drain, Evacuate: d.order(), Save: d.saveList(), Recall: d.recall}
 	for id, s := range d.stops {
-		out.Stop = append(out.Stop, entropy.StopDirective{AssignmentID: id, Reason: s.reason})
+		out.Stop = append(out.Stop, jobs.StopDirective{AssignmentID: id, Reason: s.reason})
 	}
-	slices.SortFunc(out.Stop, func(a, b entropy.StopDirective) int {
+	slices.SortFunc(out.Stop, func(a, b jobs.StopDirective) int {
 		return strings.Compare(string(a.AssignmentID), string(b.AssignmentID))
 	})
 	return out
 }
 
-func (d *directives) add(s entropy.StopDirective) {
+func (d *directives) add(s jobs.StopDirective) {
 	old := d.stops[s.AssignmentID]
 	if old != nil && (old.reason == s.Reason || s.Reason != entropy.ReasonCancel) {
 		old.missed = 0
@@ -116,7 +117,7 @@ func (d *directives) changed() {
 	d.polls = nil
 }
 
-func (d *directives) answer() *entropy.Directives {
+func (d *directives) answer() *jobs.Directives {
 	now := d.now()
 	return &now
 }

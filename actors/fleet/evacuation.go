@@ -6,6 +6,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 )
 
@@ -13,10 +15,10 @@ import (
 const maxWarnings = 8
 
 // setEvacuation copies an operator's evacuation order from the worker's state.
-func (d *directives) setEvacuation(w *entropy.Worker) {
-	var next entropy.EvacuationOrder
+func (d *directives) setEvacuation(w *jobs.Worker) {
+	var next jobs.EvacuationOrder
 	if w.EvacuateBy != nil {
-		next = entropy.EvacuationOrder{Deadline: *w.EvacuateBy, Reason: w.Reason}
+		next = jobs.EvacuationOrder{Deadline: *w.EvacuateBy, Reason: w.Reason}
 	}
 	if !next.Deadline.Equal(d.evacuation.Deadline) {
 		d.evacuation = next
@@ -25,7 +27,7 @@ func (d *directives) setEvacuation(w *entropy.Worker) {
 }
 
 // order returns the evacuation to send now, or nil.
-func (d *directives) order() *entropy.EvacuationOrder {
+func (d *directives) order() *jobs.EvacuationOrder {
 	o := d.evacuation
 	if o.Deadline.IsZero() {
 		return nil
@@ -36,12 +38,12 @@ func (d *directives) order() *entropy.EvacuationOrder {
 
 // noteEvacuation records the start or end of an evacuation that the worker decided on itself,
 // so that the scheduler stops counting on the worker.
-func (s *Session) noteEvacuation(c *es.Context, report *entropy.Evacuation) {
-	change := mark{event: entropy.WorkerEvacuationEnded}
+func (s *Session) noteEvacuation(c *es.Context, report *jobs.Evacuation) {
+	change := mark{event: jobs.WorkerEvacuationEnded}
 	if report != nil && report.Local != "" {
-		change = mark{entropy.WorkerEvacuating, report.Bounded().Local}
+		change = mark{jobs.WorkerEvacuating, report.Bounded().Local}
 	}
-	if change.reason != s.worker.Evacuating && s.worker.State == entropy.WorkerAlive {
+	if change.reason != s.worker.Evacuating && s.worker.State == jobs.WorkerAlive {
 		s.mutate(c, waiting{change, es.Reply{}})
 	}
 }
@@ -53,18 +55,18 @@ type eventReader interface {
 
 // markEvacuated returns the events for a change of mode while an operator's evacuation lasts. An evacuation is stored as
 // a drain with a deadline, so only the events show whether the worker was also drained for another reason.
-func (s *Session) markEvacuated(w *entropy.Worker, mode entropy.WorkerMode, op entropy.Operation, now time.Time) ([]entropy.WorkerEvent, error) {
-	drain := func(reason string, deadline *time.Time) entropy.WorkerEvent {
-		events := (&entropy.Worker{State: w.State}).Mark(entropy.WorkerDrained, reason, op, now)
+func (s *Session) markEvacuated(w *jobs.Worker, mode entropy.WorkerMode, op entropy.Operation, now time.Time) ([]jobs.WorkerEvent, error) {
+	drain := func(reason string, deadline *time.Time) jobs.WorkerEvent {
+		events := (&jobs.Worker{State: w.State}).Mark(jobs.WorkerDrained, reason, op, now)
 		events[0].Attrs.EvacuateBy = deadline
 		return events[0]
 	}
 	switch {
-	case mode == entropy.WorkerDrain: // record the drain, and continue the evacuation
-		return []entropy.WorkerEvent{drain(op.Reason, nil), drain(w.Reason, w.EvacuateBy)}, nil
-	case mode == evacuation.End, mode == entropy.WorkerResume && w.Quarantined:
+	case mode == jobs.WorkerDrain: // record the drain, and continue the evacuation
+		return []jobs.WorkerEvent{drain(op.Reason, nil), drain(w.Reason, w.EvacuateBy)}, nil
+	case mode == evacuation.End, mode == jobs.WorkerResume && w.Quarantined:
 		if reason, aside, err := s.setAside(w); aside || err != nil {
-			return []entropy.WorkerEvent{drain(reason, nil)}, err // end only the evacuation
+			return []jobs.WorkerEvent{drain(reason, nil)}, err // end only the evacuation
 		}
 	}
 	return w.Mark(modeEvents[mode], op.Reason, op, now), nil
@@ -72,24 +74,24 @@ func (s *Session) markEvacuated(w *entropy.Worker, mode entropy.WorkerMode, op e
 
 // setAside reports whether a worker was drained or quarantined since it was last resumed, not counting evacuations. It
 // also returns the latest reason.
-func (s *Session) setAside(w *entropy.Worker) (reason string, aside bool, _ error) {
+func (s *Session) setAside(w *jobs.Worker) (reason string, aside bool, _ error) {
 	journal, ok := s.cfg.Journal.(eventReader)
 	if !ok {
 		return w.Reason, w.Quarantined, nil
 	}
-	filter := entropy.EventFilter{Entity: entropy.Entity(entropy.KindWorker, string(w.ID))}
+	filter := entropy.EventFilter{Entity: core.Entity(core.KindWorker, string(w.ID))}
 	for {
 		page, err := journal.Events(context.Background(), filter)
 		if err != nil || len(page.Events) == 0 {
 			return reason, aside, err
 		}
 		for _, stored := range page.Events {
-			switch e, err := entropy.DecodeWorkerEvent(stored); {
+			switch e, err := jobs.DecodeWorkerEvent(stored); {
 			case err != nil:
 				return "", false, err
-			case e.Type == entropy.WorkerResumed:
+			case e.Type == jobs.WorkerResumed:
 				reason, aside = "", false
-			case e.Type == entropy.WorkerWasQuarantined, e.Type == entropy.WorkerDrained && e.Attrs.EvacuateBy == nil:
+			case e.Type == jobs.WorkerWasQuarantined, e.Type == jobs.WorkerDrained && e.Attrs.EvacuateBy == nil:
 				reason, aside = e.Attrs.Reason, true
 			}
 		}

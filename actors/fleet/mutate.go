@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 )
@@ -15,7 +16,7 @@ type mark struct{ event, reason string }
 
 // appended carries the result of a change back to the session's mailbox.
 type appended struct {
-	worker *entropy.Worker // after the change; nil when nothing changed
+	worker *jobs.Worker // after the change; nil when nothing changed
 	reply  es.Reply
 	answer any
 	err    error
@@ -83,7 +84,7 @@ func (s *Session) onAppended(c *es.Context, m *appended) {
 		s.cfg.Registry.Witness(s.id, false) // gossip's verdict was about an earlier process
 		s.directives.reset()
 	}
-	if _, ok := m.answer.(*entropy.Registered); ok && !m.fresh { // a duplicate registration is also a sign of life
+	if _, ok := m.answer.(*jobs.Registered); ok && !m.fresh { // a duplicate registration is also a sign of life
 		s.heard = s.cfg.Listening()
 		s.cfg.Registry.markHeard(s.id, s.heard)
 	}
@@ -97,12 +98,12 @@ func (s *Session) onAppended(c *es.Context, m *appended) {
 
 // append writes worker events to the journal and returns the resulting state. Without events it returns nil, but still
 // records op. It runs on another goroutine than Receive, and must not touch the session's mutable state.
-func (s *Session) append(w *entropy.Worker, events []entropy.WorkerEvent, op *entropy.OperationRecord) (*entropy.Worker, error) {
+func (s *Session) append(w *jobs.Worker, events []jobs.WorkerEvent, op *core.OperationRecord) (*jobs.Worker, error) {
 	if len(events) == 0 {
 		return nil, s.recordNoOp(w, op)
 	}
 	next := w.Clone()
-	ch := entropy.Change{Entity: entropy.Entity(entropy.KindWorker, string(w.ID)), Expected: w.Version, Before: w, State: next, Operation: op}
+	ch := core.Change{Entity: core.Entity(core.KindWorker, string(w.ID)), Expected: w.Version, Before: w, State: next, Operation: op}
 	for i := range events {
 		if err := next.Apply(events[i]); err != nil {
 			return nil, err
@@ -121,11 +122,11 @@ func (s *Session) append(w *entropy.Worker, events []entropy.WorkerEvent, op *en
 
 // recordNoOp records an operation that changed nothing, so that its late duplicate
 // changes nothing either (J-5).
-func (s *Session) recordNoOp(w *entropy.Worker, op *entropy.OperationRecord) error {
+func (s *Session) recordNoOp(w *jobs.Worker, op *core.OperationRecord) error {
 	if op == nil {
 		return nil
 	}
-	_, err := s.cfg.Journal.Append(context.Background(), entropy.Change{Entity: op.Entity, Expected: w.Version, Operation: op})
+	_, err := s.cfg.Journal.Append(context.Background(), core.Change{Entity: op.Entity, Expected: w.Version, Operation: op})
 	return err
 }
 
@@ -138,7 +139,7 @@ type circumstances struct {
 	unproven bool  // the boot ID or data directory differs, so the previous agent may still be running jobs
 }
 
-func (s *Session) register(w *entropy.Worker, m *Register, at circumstances, reply es.Reply) *appended {
+func (s *Session) register(w *jobs.Worker, m *Register, at circumstances, reply es.Reply) *appended {
 	fail := func(err error) *appended { return &appended{reply: reply, err: err} }
 	if at.refusal != nil {
 		return fail(at.refusal)
@@ -170,7 +171,7 @@ func (s *Session) register(w *entropy.Worker, m *Register, at circumstances, rep
 	if err != nil {
 		return &appended{worker: next, reply: reply, err: err, fresh: next != nil}
 	}
-	return &appended{worker: next, reply: reply, fresh: next != nil, answer: &entropy.Registered{
+	return &appended{worker: next, reply: reply, fresh: next != nil, answer: &jobs.Registered{
 		Epoch: s.cfg.Epoch, ClusterID: s.cfg.ClusterID, WorkerID: w.ID, Incarnation: state.Incarnation,
 		LeaseTTL: entropy.Duration(s.cfg.LeaseTTL), Heartbeat: entropy.Duration(s.cfg.Heartbeat), Held: held,
 	}}
@@ -178,13 +179,13 @@ func (s *Session) register(w *entropy.Worker, m *Register, at circumstances, rep
 
 // reconcile compares a new agent's inventory with its leases in the journal. It returns a verdict for each item
 // (keep, reattach, stop or report) and ends the leases that the agent no longer holds.
-func (s *Session) reconcile(w *entropy.Worker, inventory []entropy.Held, rebooted bool, at circumstances) ([]entropy.HeldVerdict, error) {
+func (s *Session) reconcile(w *jobs.Worker, inventory []entropy.Held, rebooted bool, at circumstances) ([]jobs.HeldVerdict, error) {
 	ctx := context.Background()
 	has := make(map[entropy.AssignmentID]bool, len(inventory))
-	var verdicts []entropy.HeldVerdict
+	var verdicts []jobs.HeldVerdict
 	for _, h := range inventory {
 		has[h.AssignmentID] = true
-		v := entropy.VerdictReport
+		v := jobs.VerdictReport
 		if !h.Spooled {
 			verdict, stop, err := s.cfg.Jobs.Reattach(ctx, h, w)
 			if err != nil {
@@ -192,21 +193,21 @@ func (s *Session) reconcile(w *entropy.Worker, inventory []entropy.Held, reboote
 			}
 			// In a registration reply, VerdictStop means that the attempt is superseded. A stop for another reason,
 			// such as a cancel, is sent after the first heartbeat instead.
-			if verdict != entropy.VerdictStop || stop == "" {
+			if verdict != jobs.VerdictStop || stop == "" {
 				v = verdict
 			}
 		}
-		verdicts = append(verdicts, entropy.HeldVerdict{AssignmentID: h.AssignmentID, Verdict: v})
+		verdicts = append(verdicts, jobs.HeldVerdict{AssignmentID: h.AssignmentID, Verdict: v})
 	}
 	leased, err := s.cfg.Jobs.Leased(ctx, w.ID)
 	if err != nil {
 		return nil, err
 	}
-	end := entropy.EndLease{Cause: entropy.CauseForgotten,
+	end := jobs.EndLease{Cause: jobs.CauseForgotten,
 		Message: "worker " + string(w.ID) + " registered again without the job, which may never have started", Uncounted: at.outage,
 		Before: w.Incarnation, Unproven: at.unproven}
 	if rebooted {
-		end.Cause, end.Message = entropy.CauseRebooted, "the host of "+string(w.ID)+" rebooted"
+		end.Cause, end.Message = jobs.CauseRebooted, "the host of "+string(w.ID)+" rebooted"
 		s.cfg.Registry.rebooted(w.ID, at.now) // each job decides whether that is part of an outage
 	}
 	if at.moved {
@@ -227,28 +228,28 @@ func (s *Session) reconcile(w *entropy.Worker, inventory []entropy.Held, reboote
 	return verdicts, nil
 }
 
-func (s *Session) leave(w *entropy.Worker, m *Leave, now time.Time, reply es.Reply) *appended {
+func (s *Session) leave(w *jobs.Worker, m *Leave, now time.Time, reply es.Reply) *appended {
 	if w.State == "" || m.Incarnation != w.Incarnation {
 		return &appended{reply: reply, err: entropy.Errorf(entropy.CodeStale, "incarnation %d of worker %s is out of date", m.Incarnation, w.ID)}
 	}
-	var events []entropy.WorkerEvent
+	var events []jobs.WorkerEvent
 	if m.Final {
-		events = w.Mark(entropy.WorkerDeparted, "it shut down cleanly", entropy.Operation{}, now)
+		events = w.Mark(jobs.WorkerDeparted, "it shut down cleanly", entropy.Operation{}, now)
 	}
 	next, err := s.append(w, events, nil)
 	return &appended{worker: next, reply: reply, err: err}
 }
 
 var modeEvents = map[entropy.WorkerMode]string{
-	entropy.WorkerDrain:      entropy.WorkerDrained,
-	entropy.WorkerEvacuate:   entropy.WorkerDrained,
-	entropy.WorkerResume:     entropy.WorkerResumed,
-	evacuation.End:           entropy.WorkerResumed,
-	entropy.WorkerQuarantine: entropy.WorkerWasQuarantined,
-	jobs.WorkerForget:        jobs.WorkerDeviceRemoved,
+	jobs.WorkerDrain:      jobs.WorkerDrained,
+	jobs.WorkerEvacuate:   jobs.WorkerDrained,
+	jobs.WorkerResume:     jobs.WorkerResumed,
+	evacuation.End:        jobs.WorkerResumed,
+	jobs.WorkerQuarantine: jobs.WorkerWasQuarantined,
+	jobs.WorkerForget:     jobs.WorkerDeviceRemoved,
 }
 
-func (s *Session) setMode(w *entropy.Worker, m *SetMode, now time.Time, reply es.Reply) *appended {
+func (s *Session) setMode(w *jobs.Worker, m *SetMode, now time.Time, reply es.Reply) *appended {
 	event, ok := modeEvents[m.Mode]
 	switch {
 	case !ok:
@@ -256,10 +257,10 @@ func (s *Session) setMode(w *entropy.Worker, m *SetMode, now time.Time, reply es
 	case w.State == "":
 		return &appended{reply: reply, err: entropy.Errorf(entropy.CodeNotFound, "worker %s not found", w.ID).WithHint("list workers with entropy workers")}
 	}
-	var events []entropy.WorkerEvent
+	var events []jobs.WorkerEvent
 	var err error
 	switch {
-	case m.Mode == entropy.WorkerEvacuate:
+	case m.Mode == jobs.WorkerEvacuate:
 		events, err = w.Evacuate(m.Op, now)
 	case m.Mode == evacuation.End && m.Op.Device != "":
 		err = entropy.Errorf(entropy.CodeInvalid, "a single GPU has no evacuation to end").WithHint("resume the GPU instead")

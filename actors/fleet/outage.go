@@ -5,17 +5,18 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-// Down returns the workers that rebooted or fell silent within [entropy.OutageWindow]. The after parameter is
+// Down returns the workers that rebooted or fell silent within [jobs.OutageWindow]. The after parameter is
 // how long a worker must go without a heartbeat to count as silent.
-func (r *Registry) Down(listening, after time.Duration, now time.Time) *entropy.Outage {
+func (r *Registry) Down(listening, after time.Duration, now time.Time) *jobs.Outage {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	var o entropy.Outage
+	var o jobs.Outage
 	for id, s := range r.workers {
 		silence := listening - max(s.heard, s.before)
-		if s.worker == nil || s.worker.State == entropy.WorkerLeft || silence > after+outageWindow {
+		if s.worker == nil || s.worker.State == jobs.WorkerLeft || silence > after+outageWindow {
 			continue
 		}
 		o.Fleet++

@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/clock"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Registry holds the shared view of the workers' state. It is safe for concurrent use, and no method blocks.
@@ -24,7 +25,7 @@ type Registry struct {
 
 // workerEntry is a worker's entry in the registry.
 type workerEntry struct {
-	worker   *entropy.Worker // shared; must not be modified
+	worker   *jobs.Worker // shared; must not be modified
 	session  es.Ref
 	heard    time.Duration // the last heartbeat, by the Listening clock; negative if none since startup
 	before   time.Duration // the last heartbeat before startup, by the same clock
@@ -32,13 +33,13 @@ type workerEntry struct {
 	seq      uint64
 	running  int
 	spooled  int
-	load     *entropy.Load
-	clock    *entropy.ClockReading                 // from the last heartbeat; nil if the worker sent none
+	load     *jobs.Load
+	clock    *jobs.ClockReading                    // from the last heartbeat; nil if the worker sent none
 	clockAt  time.Time                             // when that reading arrived, by the monotonic clock
 	reported map[entropy.AssignmentID]entropy.Held // assignments for which the last heartbeat had details; may be nil
 	dead     bool                                  // gossip considers the worker dead; see Witness
 
-	evacuation *entropy.Evacuation // from the last heartbeat, like the warnings below
+	evacuation *jobs.Evacuation // from the last heartbeat, like the warnings below
 	warnings   []string
 }
 
@@ -59,7 +60,7 @@ func (r *Registry) entry(id entropy.WorkerID) *workerEntry {
 }
 
 // set records a worker's state after an event.
-func (r *Registry) set(w *entropy.Worker) {
+func (r *Registry) set(w *jobs.Worker) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := r.entry(w.ID)
@@ -85,7 +86,7 @@ func (r *Registry) Judge(id entropy.WorkerID, good bool, why string) {
 
 // SetAside drains a GPU, so that it gets no jobs until an operator resumes it.
 func (r *Registry) SetAside(d Suspect, why string) {
-	r.session(d.Worker).Tell(&SetMode{Mode: entropy.WorkerDrain, Op: entropy.Operation{Device: d.UUID, Reason: why}})
+	r.session(d.Worker).Tell(&SetMode{Mode: jobs.WorkerDrain, Op: entropy.Operation{Device: d.UUID, Reason: why}})
 }
 
 // attach records the actor of a worker.
@@ -96,7 +97,7 @@ func (r *Registry) attach(id entropy.WorkerID, session es.Ref) {
 }
 
 // beat records a heartbeat.
-func (r *Registry) beat(id entropy.WorkerID, h *entropy.Heartbeat, heard time.Duration, now time.Time) {
+func (r *Registry) beat(id entropy.WorkerID, h *jobs.Heartbeat, heard time.Duration, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := r.entry(id)
@@ -107,7 +108,7 @@ func (r *Registry) beat(id entropy.WorkerID, h *entropy.Heartbeat, heard time.Du
 	for _, x := range h.Held {
 		if x.Spooled {
 			s.spooled++
-			x.Phase = entropy.PhaseSent
+			x.Phase = jobs.PhaseSent
 		} else {
 			s.running++
 		}
@@ -222,20 +223,20 @@ func (r *Registry) Needed(j *entropy.Job) []entropy.WorkerID {
 }
 
 // staying yields the workers that have not shut down cleanly. The caller holds the lock.
-func (r *Registry) staying(yield func(*entropy.Worker) bool) {
+func (r *Registry) staying(yield func(*jobs.Worker) bool) {
 	for _, s := range r.workers {
-		if s.worker != nil && s.worker.State != entropy.WorkerLeft && !yield(s.worker) {
+		if s.worker != nil && s.worker.State != jobs.WorkerLeft && !yield(s.worker) {
 			return
 		}
 	}
 }
 
 // Stop asks a worker to end an assignment.
-func (r *Registry) Stop(w entropy.WorkerID, d entropy.StopDirective) {
+func (r *Registry) Stop(w entropy.WorkerID, d jobs.StopDirective) {
 	r.session(w).Tell(stopAssignment{d})
 }
 
-// Recall asks a worker to give back the jobs that it has queued locally but not started; see [entropy.Grant].
+// Recall asks a worker to give back the jobs that it has queued locally but not started; see [jobs.Grant].
 func (r *Registry) Recall(w entropy.WorkerID) { r.session(w).Tell(recallGrants{}) }
 
 func (r *Registry) session(w entropy.WorkerID) es.Ref {
@@ -278,7 +279,7 @@ func (r *Registry) info(s *workerEntry) entropy.WorkerInfo {
 }
 
 // outageWindow is how close together reboots count as one outage.
-const outageWindow = entropy.OutageWindow
+const outageWindow = jobs.OutageWindow
 
 // Outage records that a worker's host has booted again and reports whether that
 // is part of an outage: at least half of a fleet of two or more has booted within
@@ -291,7 +292,7 @@ func (r *Registry) Outage(w entropy.WorkerID, listening time.Duration, now time.
 	r.reboots[w] = now
 	down, all := 0, 0
 	for id, s := range r.workers {
-		if s.worker == nil || s.worker.State == entropy.WorkerLeft {
+		if s.worker == nil || s.worker.State == jobs.WorkerLeft {
 			continue
 		}
 		all++

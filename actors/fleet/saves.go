@@ -5,12 +5,13 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Save asks a worker to signal a running job to save a checkpoint. Repeating the request is harmless.
-func (r *Registry) Save(w entropy.WorkerID, d entropy.SaveDirective) { r.session(w).Tell(d) }
+func (r *Registry) Save(w entropy.WorkerID, d jobs.SaveDirective) { r.session(w).Tell(d) }
 
-func (d *directives) addSave(s entropy.SaveDirective) {
+func (d *directives) addSave(s jobs.SaveDirective) {
 	if d.saves[s.AssignmentID] == s.Evacuation {
 		return
 	}
@@ -21,9 +22,9 @@ func (d *directives) addSave(s entropy.SaveDirective) {
 	d.changed()
 }
 
-func (d *directives) saveList() (list []entropy.SaveDirective) {
+func (d *directives) saveList() (list []jobs.SaveDirective) {
 	for _, id := range slices.Sorted(maps.Keys(d.saves)) {
-		list = append(list, entropy.SaveDirective{AssignmentID: id, Evacuation: d.saves[id]})
+		list = append(list, jobs.SaveDirective{AssignmentID: id, Evacuation: d.saves[id]})
 	}
 	return list
 }

@@ -9,12 +9,14 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
 // Journal is the subset of the journal that a session uses.
 type Journal interface {
-	Append(ctx context.Context, changes ...entropy.Change) (entropy.Position, error)
+	Append(ctx context.Context, changes ...core.Change) (entropy.Position, error)
 }
 
 // Jobs gives a session access to the jobs. Only the methods that return a value block; the session calls those on
@@ -22,11 +24,11 @@ type Journal interface {
 type Jobs interface {
 	// Renew renews the lease of an assignment that a heartbeat listed. If there is a problem with it, the job
 	// sends a [Verdict] to replyTo.
-	Renew(h entropy.Held, w *entropy.Worker, at time.Duration, replyTo es.Ref)
+	Renew(h entropy.Held, w *jobs.Worker, at time.Duration, replyTo es.Ref)
 	// Reattach decides whether a worker may continue an assignment that it is still running.
-	Reattach(ctx context.Context, h entropy.Held, w *entropy.Worker) (entropy.Verdict, entropy.Reason, error)
+	Reattach(ctx context.Context, h entropy.Held, w *jobs.Worker) (jobs.Verdict, entropy.Reason, error)
 	// EndLease ends an assignment that its worker no longer has.
-	EndLease(ctx context.Context, id entropy.JobID, end entropy.EndLease) error
+	EndLease(ctx context.Context, id entropy.JobID, end jobs.EndLease) error
 	// Leased returns the assignments that a worker holds according to the journal. It includes those that were declared
 	// lost while the worker was silent, if their jobs are still waiting for the worker to return.
 	Leased(ctx context.Context, w entropy.WorkerID) ([]entropy.Held, error)
@@ -39,13 +41,13 @@ type Jobs interface {
 // Claims is a session's interface to the scheduler. Claim requests jobs for a worker. It blocks, so the session calls
 // it on another goroutine. Withdraw ends the worker's pending request, and does not block.
 type Claims interface {
-	Claim(ctx context.Context, w *entropy.Worker, r entropy.ClaimRequest) ([]*entropy.Job, error)
+	Claim(ctx context.Context, w *jobs.Worker, r jobs.ClaimRequest) ([]*entropy.Job, error)
 	Withdraw(w entropy.WorkerID)
 }
 
 // claimsAhead is a [Claims] that also returns jobs for the worker to start as its slots become free.
 type claimsAhead interface {
-	ClaimAhead(ctx context.Context, w *entropy.Worker, r entropy.ClaimRequest) ([]*entropy.Job, []entropy.Assignment, error)
+	ClaimAhead(ctx context.Context, w *jobs.Worker, r jobs.ClaimRequest) ([]*entropy.Job, []jobs.Assignment, error)
 }
 
 // Config is shared by all sessions. Every field is required.
@@ -67,32 +69,32 @@ type Config struct {
 // Verdict is a job's response to a heartbeat that listed one of its assignments.
 type Verdict struct {
 	AssignmentID entropy.AssignmentID
-	Verdict      entropy.Verdict
+	Verdict      jobs.Verdict
 	Stop         entropy.Reason
 }
 
 // These are the requests that a session handles. The replies match the methods of the same names in
-// entropy.WorkerService and entropy.Service.
+// service.WorkerService and entropy.Service.
 type (
 	// Register introduces an agent process.
 	Register struct {
-		entropy.Registration
+		jobs.Registration
 		Local     bool // the agent runs in the control plane's process
 		Successor bool // its key has replaced the worker's, after an admin freed the name
 	}
 	// Claim asks for work.
-	Claim struct{ entropy.ClaimRequest }
+	Claim struct{ jobs.ClaimRequest }
 	// Beat is a heartbeat.
-	Beat struct{ entropy.Heartbeat }
+	Beat struct{ jobs.Heartbeat }
 	// Poll waits for directives.
-	Poll struct{ entropy.DirectivesRequest }
+	Poll struct{ jobs.DirectivesRequest }
 	// Leave announces that the agent is shutting down.
-	Leave struct{ entropy.LeaveRequest }
+	Leave struct{ jobs.LeaveRequest }
 	// SetMode drains, evacuates, resumes or quarantines the worker.
 	SetMode struct {
 		Mode      entropy.WorkerMode
 		Op        entropy.Operation
-		Operation *entropy.OperationRecord
+		Operation *core.OperationRecord
 		Principal string // the caller
 	}
 	// Judge reports the outcome of a job on a worker that is on probation. It has no reply.
@@ -113,7 +115,7 @@ type (
 type Session struct {
 	cfg    *Config
 	id     entropy.WorkerID
-	worker *entropy.Worker // shared; must not be modified
+	worker *jobs.Worker // shared; must not be modified
 
 	busy   bool      // an append is under way
 	queued []waiting // changes waiting for that append
@@ -139,7 +141,7 @@ type waiting struct {
 
 // NewSession returns the actor of a worker. w is its state from the journal, or a zero state with only the ID. The
 // heard argument is the reading of the [Listening] clock at the worker's last sign of life.
-func NewSession(cfg *Config, w *entropy.Worker, heard time.Duration) *Session {
+func NewSession(cfg *Config, w *jobs.Worker, heard time.Duration) *Session {
 	return &Session{cfg: cfg, id: w.ID, worker: w, heard: heard, directives: newDirectives(cfg.Now)}
 }
 
@@ -157,7 +159,7 @@ func (s *Session) Receive(c *es.Context) {
 		if s.worker.State != "" {
 			s.cfg.Registry.set(s.worker)
 		}
-		s.directives.drain = (s.worker.Draining || s.worker.Quarantined) && s.worker.State == entropy.WorkerAlive
+		s.directives.drain = (s.worker.Draining || s.worker.Quarantined) && s.worker.State == jobs.WorkerAlive
 		s.directives.setEvacuation(s.worker)
 		s.watchSilence(c)
 	case *Beat:
@@ -173,7 +175,7 @@ func (s *Session) Receive(c *es.Context) {
 			s.cfg.Registry.markHeard(s.id, s.checked)
 		}
 		c.Reply(nil, err)
-	case entropy.SaveDirective:
+	case jobs.SaveDirective:
 		s.directives.addSave(m)
 	case stopAssignment:
 		s.directives.add(m.StopDirective)
@@ -206,7 +208,7 @@ func (s *Session) check(incarnation uint64) error {
 	return nil
 }
 
-func (s *Session) onBeat(c *es.Context, h *entropy.Heartbeat) (*entropy.HeartbeatReply, error) {
+func (s *Session) onBeat(c *es.Context, h *jobs.Heartbeat) (*jobs.HeartbeatReply, error) {
 	if err := s.check(h.Incarnation); err != nil {
 		return nil, err
 	}
@@ -223,11 +225,11 @@ func (s *Session) onBeat(c *es.Context, h *entropy.Heartbeat) (*entropy.Heartbea
 		s.directives.prune(h.Held)
 		s.noteEvacuation(c, h.Evacuation)
 		s.noteCondition(c, conditionOf(h))
-		if s.worker.State == entropy.WorkerLost {
-			s.mutate(c, waiting{mark{entropy.WorkerReturned, ""}, es.Reply{}})
+		if s.worker.State == jobs.WorkerLost {
+			s.mutate(c, waiting{mark{jobs.WorkerReturned, ""}, es.Reply{}})
 		}
 	}
-	return &entropy.HeartbeatReply{Epoch: s.cfg.Epoch, Directives: s.directives.now()}, nil
+	return &jobs.HeartbeatReply{Epoch: s.cfg.Epoch, Directives: s.directives.now()}, nil
 }
 
 // minDiskFree is the free space below which a worker takes no jobs by default.
@@ -235,7 +237,7 @@ const minDiskFree = 16 << 20
 
 // conditionOf returns why a worker cannot take jobs, or "". Workers older than 0.4.0 do not report a full disk in
 // h.Unfit, so their free space is checked too.
-func conditionOf(h *entropy.Heartbeat) string {
+func conditionOf(h *jobs.Heartbeat) string {
 	if h.Unfit == "" && h.Load != nil && h.Load.DiskFree < minDiskFree {
 		return fmt.Sprintf("its disk is full: less than %d bytes are free in its data directory", minDiskFree)
 	}
@@ -247,9 +249,9 @@ func conditionOf(h *entropy.Heartbeat) string {
 func (s *Session) noteCondition(c *es.Context, unfit string) {
 	unfit = fmt.Sprintf("%.250s", unfit)
 	reworded := unfit != "" && s.worker.Unfit != ""
-	if unfit != s.worker.Unfit && s.worker.State == entropy.WorkerAlive && (!reworded || s.heard-s.conditionAt >= time.Minute) {
+	if unfit != s.worker.Unfit && s.worker.State == jobs.WorkerAlive && (!reworded || s.heard-s.conditionAt >= time.Minute) {
 		s.conditionAt = s.heard
-		s.mutate(c, waiting{mark{entropy.WorkerConditionChanged, unfit}, es.Reply{}})
+		s.mutate(c, waiting{mark{jobs.WorkerConditionChanged, unfit}, es.Reply{}})
 	}
 }
 
@@ -268,9 +270,9 @@ func (s *Session) plausibleSeq(seq uint64) bool {
 func (s *Session) onVerdict(m *Verdict) {
 	switch {
 	case m.Stop != "":
-		s.directives.add(entropy.StopDirective{AssignmentID: m.AssignmentID, Reason: m.Stop})
-	case m.Verdict == entropy.VerdictStop:
-		s.directives.add(entropy.StopDirective{AssignmentID: m.AssignmentID, Reason: entropy.ReasonSuperseded})
+		s.directives.add(jobs.StopDirective{AssignmentID: m.AssignmentID, Reason: m.Stop})
+	case m.Verdict == jobs.VerdictStop:
+		s.directives.add(jobs.StopDirective{AssignmentID: m.AssignmentID, Reason: entropy.ReasonSuperseded})
 	}
 }
 
@@ -286,8 +288,8 @@ func (s *Session) watchSilence(c *es.Context) {
 
 func (s *Session) onSilence(c *es.Context) {
 	s.watchSilence(c)
-	if s.worker.State == entropy.WorkerAlive && s.cfg.Listening()-s.heard > s.cfg.LeaseTTL {
-		s.mutate(c, waiting{mark{entropy.WorkerWentLost, reasons.NoHeartbeat.String() + s.cfg.LeaseTTL.String()}, es.Reply{}})
+	if s.worker.State == jobs.WorkerAlive && s.cfg.Listening()-s.heard > s.cfg.LeaseTTL {
+		s.mutate(c, waiting{mark{jobs.WorkerWentLost, reasons.NoHeartbeat.String() + s.cfg.LeaseTTL.String()}, es.Reply{}})
 		return
 	}
 	s.checkGossip(c)

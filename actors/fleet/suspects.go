@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Suspects distinguishes faulty GPUs from faulty jobs. A GPU is suspected when its last
@@ -41,7 +42,7 @@ const (
 
 // Ended records the outcome of a job's attempt on its GPUs. If a GPU should now be taken out of service, it returns
 // that GPU and the reason.
-func (s *Suspects) Ended(j *entropy.Job, lease *entropy.Lease, failed bool) (found Suspect, why string) {
+func (s *Suspects) Ended(j *entropy.Job, lease *jobs.Lease, failed bool) (found Suspect, why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	kind := kindOf(&j.Spec)

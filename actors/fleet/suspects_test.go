@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves J-9: a GPU is taken out of service only if jobs fail on it that succeed on other GPUs.
@@ -18,7 +19,7 @@ func TestSuspects(t *testing.T) {
 			n++
 			uuid, failed := strings.CutSuffix(w, "!")
 			j := &entropy.Job{ID: entropy.JobID(fmt.Sprint("j", n)), Spec: entropy.JobSpec{Command: strings.Fields(command + fmt.Sprint(" --seed ", n))}}
-			d, why := s.Ended(j, &entropy.Lease{WorkerID: "w", GPUs: []entropy.GPUShare{{UUID: uuid}}}, failed)
+			d, why := s.Ended(j, &jobs.Lease{WorkerID: "w", GPUs: []jobs.GPUShare{{UUID: uuid}}}, failed)
 			if why != "" {
 				found += d.UUID + " "
 			}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // witnessSlack is how overdue a worker's heartbeat must be before gossip's report of its death is trusted.
@@ -43,7 +44,7 @@ func (r *Registry) witnessedDead(id entropy.WorkerID) bool {
 // arrived for one interval plus a second, and it has no open request. Without gossip, lease expiry alone
 // detects lost workers.
 func (s *Session) checkGossip(c *es.Context) {
-	if s.worker.State != entropy.WorkerAlive || !s.cfg.Registry.witnessedDead(s.id) || s.hasOpenRequest() {
+	if s.worker.State != jobs.WorkerAlive || !s.cfg.Registry.witnessedDead(s.id) || s.hasOpenRequest() {
 		return
 	}
 	silence := s.cfg.Listening() - s.heard
@@ -51,7 +52,7 @@ func (s *Session) checkGossip(c *es.Context) {
 		c.After(most-silence+time.Millisecond, witnessed{})
 		return
 	}
-	s.mutate(c, waiting{mark{entropy.WorkerWentLost, lostEarly}, es.Reply{}})
+	s.mutate(c, waiting{mark{jobs.WorkerWentLost, lostEarly}, es.Reply{}})
 }
 
 // lostEarly is the reason recorded for a loss that gossip detected.
@@ -77,7 +78,7 @@ func (s *Session) hasOpenRequest() bool {
 // recordMark records the state change m. If gossip detected the worker's loss, it also ends the leases of jobs that
 // tolerate concurrent attempts. A lease that cannot be ended now expires later. It runs on another goroutine than
 // Receive.
-func (s *Session) recordMark(w *entropy.Worker, m mark, now time.Time) *appended {
+func (s *Session) recordMark(w *jobs.Worker, m mark, now time.Time) *appended {
 	next, err := s.append(w, w.Mark(m.event, m.reason, entropy.Operation{}, now), nil)
 	if err != nil || m.reason != lostEarly {
 		return &appended{worker: next, err: err}
@@ -96,12 +97,12 @@ func (s *Session) recordMark(w *entropy.Worker, m mark, now time.Time) *appended
 
 // endEarly ends a running job's lease. A job that must never have concurrent attempts rejects this: gossip may
 // be wrong, and only the lease's expiry guarantees that the attempt has stopped.
-func (s *Session) endEarly(w *entropy.Worker, h entropy.Held) error {
+func (s *Session) endEarly(w *jobs.Worker, h entropy.Held) error {
 	ctx := context.Background()
 	j, err := s.cfg.Jobs.Live(ctx, h)
 	if err != nil || j == nil || !j.Lease.Acked && !j.Granted() {
 		return err
 	}
-	return s.cfg.Jobs.EndLease(ctx, h.JobID, entropy.EndLease{AssignmentID: h.AssignmentID, Cause: entropy.CauseWorkerLost, Before: w.Incarnation + 1,
+	return s.cfg.Jobs.EndLease(ctx, h.JobID, jobs.EndLease{AssignmentID: h.AssignmentID, Cause: jobs.CauseWorkerLost, Before: w.Incarnation + 1,
 		Message: "worker " + string(w.ID) + " is lost: " + lostEarly})
 }

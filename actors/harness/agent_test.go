@@ -10,6 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // agent is one run of a host's agent process, from start to crash.
@@ -27,12 +29,12 @@ type agent struct {
 	known    uint64                 // version of the directives
 	claimed  []entropy.AssignmentID // assignments neither started nor given back
 
-	ahead   []entropy.Assignment // jobs prefetched before a slot is free
-	vacated []entropy.Held       // finished runs whose slots have not yet gone to a prefetched job
-	hungry  bool                 // a run has ended since the last claim
+	ahead   []jobs.Assignment // jobs prefetched before a slot is free
+	vacated []entropy.Held    // finished runs whose slots have not yet gone to a prefetched job
+	hungry  bool              // a run has ended since the last claim
 
-	claimSent time.Duration     // when the newest claim was first sent
-	returns   []entropy.Refusal // grants to return after the registration
+	claimSent time.Duration  // when the newest claim was first sent
+	returns   []jobs.Refusal // grants to return after the registration
 }
 
 // startAgent starts the agent process.
@@ -60,7 +62,7 @@ func (a *agent) call(what string, wait time.Duration, do func(ctx context.Contex
 		}
 		then(v, err, answered && entropy.ErrorCode(err) != entropy.CodeUnavailable)
 	}
-	r := &request{w: a.w, link: &a.h.link, from: a.plane, what: what, ctx: as(entropy.RoleWorker, string(a.h.id)), limit: wait, do: do,
+	r := &request{w: a.w, link: &a.h.link, from: a.plane, what: what, ctx: as(core.RoleWorker, string(a.h.id)), limit: wait, do: do,
 		heard: func(v any, err error) { finish(v, err, true) }}
 	r.send()
 	a.w.after(a.plane, wait, func() { finish(nil, nil, false) })
@@ -89,13 +91,13 @@ func (a *agent) register() {
 	a.tryRegister(h.registration(h.inventory()))
 }
 
-func (h *host) registration(inventory []entropy.Held) entropy.Registration {
-	return entropy.Registration{Nonce: h.w.name("nonce"), KeyHash: keyOf(entropy.RoleWorker, string(h.id)), BootID: h.bootID,
+func (h *host) registration(inventory []entropy.Held) jobs.Registration {
+	return jobs.Registration{Nonce: h.w.name("nonce"), KeyHash: keyOf(core.RoleWorker, string(h.id)), BootID: h.bootID,
 		SpoolID: h.spoolID, Hostname: string(h.id), Slots: h.slots, Labels: h.labels,
 		Resources: entropy.Resources{"cpu": h.cpu}, Inventory: inventory}
 }
 
-func (a *agent) tryRegister(r entropy.Registration) {
+func (a *agent) tryRegister(r jobs.Registration) {
 	what := "register " + r.Nonce
 	a.call(what, timeout, func(ctx context.Context, s *actors.System) (any, error) {
 		return s.Register(ctx, r)
@@ -106,17 +108,17 @@ func (a *agent) tryRegister(r entropy.Registration) {
 		case err != nil: // the next try is a new registration
 			a.later(a.w.between(100*time.Millisecond, time.Second), a.register)
 		default:
-			a.registered(v.(entropy.Registered))
+			a.registered(v.(jobs.Registered))
 		}
 	})
 }
 
-func (a *agent) registered(r entropy.Registered) {
+func (a *agent) registered(r jobs.Registered) {
 	a.w.check.registered(a.h, &r)
 	a.inc = r.Incarnation
 	a.h.recall(0)
 	for _, h := range r.Held {
-		if h.Verdict == entropy.VerdictStop {
+		if h.Verdict == jobs.VerdictStop {
 			a.h.stop(h.AssignmentID, entropy.ReasonSuperseded)
 		}
 	}
@@ -129,7 +131,7 @@ func (a *agent) registered(r entropy.Registered) {
 // beat sends a heartbeat now and another after every interval.
 func (a *agent) beat() {
 	a.beatSeq++
-	b := entropy.Heartbeat{Incarnation: a.inc, Seq: a.beatSeq, Held: a.h.inventory()}
+	b := jobs.Heartbeat{Incarnation: a.inc, Seq: a.beatSeq, Held: a.h.inventory()}
 	sent := a.w.now()
 	a.call("heartbeat", a.w.shape.heartbeat, func(ctx context.Context, s *actors.System) (any, error) {
 		return a.w.heartbeat(ctx, s, a.h, b)
@@ -140,10 +142,10 @@ func (a *agent) beat() {
 		if !answered || err != nil {
 			return
 		}
-		reply := v.(entropy.HeartbeatReply)
+		reply := v.(jobs.HeartbeatReply)
 		d := reply.Directives
 		for _, held := range b.Held {
-			stopped := slices.ContainsFunc(d.Stop, func(s entropy.StopDirective) bool { return s.AssignmentID == held.AssignmentID })
+			stopped := slices.ContainsFunc(d.Stop, func(s jobs.StopDirective) bool { return s.AssignmentID == held.AssignmentID })
 			if r := a.h.running(held.AssignmentID); r != nil && !stopped {
 				r.trust = max(r.trust, sent+a.trusted()-reply.Deduct.D())
 			}
@@ -158,12 +160,12 @@ func (a *agent) trusted() time.Duration { return a.w.shape.ttl - time.Second - a
 
 // follow polls for changes to the directives in an endless loop.
 func (a *agent) follow() {
-	q := entropy.DirectivesRequest{Incarnation: a.inc, Known: a.known, Wait: entropy.Duration(5 * time.Second)}
+	q := jobs.DirectivesRequest{Incarnation: a.inc, Known: a.known, Wait: entropy.Duration(5 * time.Second)}
 	a.call("directives", q.Wait.D()+timeout, func(ctx context.Context, s *actors.System) (any, error) {
 		return s.Directives(ctx, q)
 	}, func(v any, err error, answered bool) {
 		if answered && err == nil {
-			d := v.(entropy.Directives)
+			d := v.(jobs.Directives)
 			a.known = d.Version
 			a.obey(d)
 		}
@@ -172,7 +174,7 @@ func (a *agent) follow() {
 }
 
 // obey carries out directives. Doing so twice is harmless.
-func (a *agent) obey(d entropy.Directives) {
+func (a *agent) obey(d jobs.Directives) {
 	resumed := a.drain && !d.Drain
 	a.drain = d.Drain
 	if d.Recall > a.h.recalled {
@@ -196,11 +198,11 @@ func (a *agent) claim() {
 	}
 	a.claiming, a.hungry, a.claimSent = true, false, a.w.now()
 	a.claimSeq++
-	a.tryClaim(entropy.ClaimRequest{Incarnation: a.inc, ClaimSeq: a.claimSeq, Want: want, Ahead: ahead, Grants: a.h.acceptsGrants(),
+	a.tryClaim(jobs.ClaimRequest{Incarnation: a.inc, ClaimSeq: a.claimSeq, Want: want, Ahead: ahead, Grants: a.h.acceptsGrants(),
 		Wait: entropy.Duration(5 * time.Second)})
 }
 
-func (a *agent) tryClaim(r entropy.ClaimRequest) {
+func (a *agent) tryClaim(r jobs.ClaimRequest) {
 	a.call("claim", r.Wait.D()+timeout, func(ctx context.Context, s *actors.System) (any, error) {
 		return a.w.claim(ctx, s, a.h, r)
 	}, func(v any, err error, answered bool) {
@@ -209,28 +211,28 @@ func (a *agent) tryClaim(r entropy.ClaimRequest) {
 			return
 		}
 		a.claiming = false
-		var mine []entropy.Assignment
-		for _, item := range v.(entropy.ClaimReply).Assignments {
+		var mine []jobs.Assignment
+		for _, item := range v.(jobs.ClaimReply).Assignments {
 			if !item.Revoked {
 				mine = append(mine, item)
 			}
 		}
 		a.take(a.takeGrants(mine))
-		a.ahead = append(a.ahead, v.(entropy.ClaimReply).Ahead...)
+		a.ahead = append(a.ahead, v.(jobs.ClaimReply).Ahead...)
 		a.later(time.Millisecond, a.claim)
 	})
 }
 
 // take accepts assignments or refuses them.
-func (a *agent) take(items []entropy.Assignment) {
-	var accepted []entropy.Assignment
-	var refused []entropy.Refusal
+func (a *agent) take(items []jobs.Assignment) {
+	var accepted []jobs.Assignment
+	var refused []jobs.Refusal
 	for _, item := range items {
 		a.w.check.granted(&item)
 		a.claimed = append(a.claimed, item.AssignmentID)
 		switch {
 		case a.h.refuses(item.JobID):
-			refused = append(refused, entropy.Refusal{JobID: item.JobID, AssignmentID: item.AssignmentID, Message: "policy"})
+			refused = append(refused, jobs.Refusal{JobID: item.JobID, AssignmentID: item.AssignmentID, Message: "policy"})
 		case a.w.mutant == StartBeforeAck:
 			a.h.start(&item, a.w.now()+a.trusted())
 			fallthrough
@@ -252,8 +254,8 @@ func (a *agent) drop(id entropy.AssignmentID) {
 
 // ack accepts assignments. An assignment may start only after its ACK is answered. The lease is counted from the first
 // try, because the control plane renews it at whichever try arrives first.
-func (a *agent) ack(items []entropy.Assignment, ended []entropy.Held, first time.Duration) {
-	r := entropy.AckRequest{Incarnation: a.inc, Ended: ended}
+func (a *agent) ack(items []jobs.Assignment, ended []entropy.Held, first time.Duration) {
+	r := jobs.AckRequest{Incarnation: a.inc, Ended: ended}
 	for _, item := range items {
 		r.Items = append(r.Items, entropy.Held{JobID: item.JobID, AssignmentID: item.AssignmentID})
 	}
@@ -264,8 +266,8 @@ func (a *agent) ack(items []entropy.Assignment, ended []entropy.Held, first time
 			a.later(a.w.between(0, 300*time.Millisecond), func() { a.ack(items, ended, first) })
 			return
 		}
-		var again []entropy.Assignment
-		for i, result := range v.([]entropy.ItemResult) {
+		var again []jobs.Assignment
+		for i, result := range v.([]jobs.ItemResult) {
 			switch {
 			case result.Error == nil:
 				a.w.check.acked(&items[i])
@@ -293,8 +295,8 @@ func undecided(e *entropy.Error) bool {
 	return false
 }
 
-func (a *agent) refuse(items []entropy.Refusal) {
-	r := entropy.RefuseRequest{Incarnation: a.inc, Items: items}
+func (a *agent) refuse(items []jobs.Refusal) {
+	r := jobs.RefuseRequest{Incarnation: a.inc, Items: items}
 	a.call("refuse", timeout, func(ctx context.Context, s *actors.System) (any, error) {
 		return s.Refuse(ctx, r)
 	}, func(_ any, err error, answered bool) {
@@ -350,7 +352,7 @@ func (a *agent) retry(entries []*entry) {
 func (a *agent) stage(e *entry) {
 	c := &e.completion
 	content := contentOf(c.JobID)
-	u := entropy.ArtifactUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, SHA256: c.Artifacts[0].SHA256, Size: int64(len(content))}
+	u := jobs.ArtifactUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, SHA256: c.Artifacts[0].SHA256, Size: int64(len(content))}
 	a.call("stage", timeout, func(ctx context.Context, s *actors.System) (any, error) {
 		return s.StageArtifact(ctx, u, bytes.NewReader(content))
 	}, func(_ any, err error, answered bool) {
@@ -365,7 +367,7 @@ func (a *agent) stage(e *entry) {
 }
 
 func (a *agent) complete(entries []*entry) {
-	r := entropy.CompleteRequest{Incarnation: a.inc}
+	r := jobs.CompleteRequest{Incarnation: a.inc}
 	for _, e := range entries {
 		a.w.check.Reported(&e.completion, e.durable)
 		if e.agent != a {
@@ -385,14 +387,14 @@ func (a *agent) complete(entries []*entry) {
 			return
 		}
 		var again []*entry
-		for i, reply := range v.([]entropy.CompletionReply) {
+		for i, reply := range v.([]jobs.CompletionReply) {
 			switch reply.Verdict {
-			case entropy.VerdictAccepted, entropy.VerdictSuperseded, entropy.VerdictRefused:
+			case jobs.VerdictAccepted, jobs.VerdictSuperseded, jobs.VerdictRefused:
 				a.h.forget(entries[i])
 				continue
-			case entropy.VerdictNotFound:
+			case jobs.VerdictNotFound:
 				a.w.fail("INV-1", "the control plane knows nothing of %s", reply.AssignmentID)
-			case entropy.VerdictReupload:
+			case jobs.VerdictReupload:
 				a.w.tally[Reuploaded]++
 				entries[i].staged, entries[i].detached = false, true
 			}

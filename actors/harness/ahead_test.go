@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -46,7 +47,7 @@ func (a *agent) succeed() {
 		ended := a.vacated[last]
 		a.vacated, a.claimed = a.vacated[:last], append(a.claimed, item.AssignmentID)
 		a.w.check.Vacated(ended)
-		a.ack([]entropy.Assignment{item}, []entropy.Held{ended}, a.w.now())
+		a.ack([]jobs.Assignment{item}, []entropy.Held{ended}, a.w.now())
 	}
 }
 

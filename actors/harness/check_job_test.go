@@ -7,11 +7,12 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/invariant"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // beforeJobEvent traces an event, and checks it against the true state of the hosts,
 // the artifact store and the clock.
-func (k *checker) beforeJobEvent(at invariant.Place, j *invariant.Job, d entropy.JobEvent) {
+func (k *checker) beforeJobEvent(at invariant.Place, j *invariant.Job, d jobs.JobEvent) {
 	a, notes := &d.Attrs, k.notesOf(j.ID)
 	k.w.note("  %d %s v%d %s %s %s %s%s", at.Seq, at.Entity, at.Version, d.Type, k.w.trace.short(string(a.AssignmentID)), a.WorkerID, a.Counted, a.Cause)
 	notes.moved = k.w.now()
@@ -26,19 +27,19 @@ func (k *checker) beforeJobEvent(at invariant.Place, j *invariant.Job, d entropy
 	switch d.Type {
 	case entropy.JobAssigned:
 		k.hasCPUs(j, a.WorkerID)
-	case entropy.JobStarted:
+	case jobs.JobStarted:
 		if live {
 			k.renewals[j.Live] = append(k.renewals[j.Live], &renewal{at: k.w.now(), promised: true})
 		}
-	case entropy.JobLost, entropy.JobAttemptFailed, entropy.JobPreempted:
-		if live && a.Cause == entropy.CauseLeaseExpired {
+	case entropy.JobLost, jobs.JobAttemptFailed, jobs.JobPreempted:
+		if live && a.Cause == jobs.CauseLeaseExpired {
 			k.expired(j)
 		}
-	case entropy.JobRetrying:
+	case jobs.JobRetrying:
 		if a.Operation != "" {
 			notes.givenAway = append(notes.givenAway, a.Operation)
 		}
-	case entropy.JobReattached, entropy.JobSucceeded, entropy.JobFailed, entropy.JobCanceled:
+	case jobs.JobReattached, entropy.JobSucceeded, entropy.JobFailed, entropy.JobCanceled:
 		if j.Live != nil && !live && a.AssignmentID != "" {
 			k.w.tally[tally.SuccessorRevoked]++
 		}
@@ -80,26 +81,26 @@ func (k *checker) expired(j *invariant.Job) {
 }
 
 // reached counts the hard-to-reach states that an event shows.
-func (k *checker) reached(j *invariant.Job, d *entropy.JobEvent) {
+func (k *checker) reached(j *invariant.Job, d *jobs.JobEvent) {
 	t, a := k.w.tally, &d.Attrs
 	switch {
-	case d.Type == entropy.JobEvidence && a.Answer == entropy.VerdictSuperseded:
+	case d.Type == entropy.JobEvidence && a.Answer == jobs.VerdictSuperseded:
 		t[tally.StaleRefused]++
-	case d.Type == entropy.JobLateFailure, d.Type == entropy.JobFailed && a.Late:
+	case d.Type == jobs.JobLateFailure, d.Type == entropy.JobFailed && a.Late:
 		t[tally.LateFailure]++
 	case a.Late:
 		t[tally.LateAccepted]++
-	case d.Type == entropy.JobReattached:
+	case d.Type == jobs.JobReattached:
 		t[tally.Reattached]++
-	case d.Type == entropy.JobPreempted:
+	case d.Type == jobs.JobPreempted:
 		t[tally.PreemptedGone]++
-	case d.Type == entropy.JobEligible && len(j.Spec.After) > 0:
+	case d.Type == jobs.JobEligible && len(j.Spec.After) > 0:
 		t[Unblocked]++
 	case d.Type == entropy.JobFailed && a.Reason == entropy.ReasonDependency:
 		t[tally.DependencyFailed]++
-	case d.Type == entropy.JobReleased && a.Cause == entropy.CauseNoAck:
+	case d.Type == entropy.JobReleased && a.Cause == jobs.CauseNoAck:
 		t[NoAck]++
-	case d.Type == entropy.JobLost && a.Cause == entropy.CauseRebooted:
+	case d.Type == entropy.JobLost && a.Cause == jobs.CauseRebooted:
 		t[tally.HostRebooted]++
 	case d.Type == entropy.JobFailed && a.Reason == entropy.ReasonPolicy:
 		t[tally.RefusedByAll]++

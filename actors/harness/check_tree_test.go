@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/invariant"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -92,10 +93,10 @@ func (j *journal) JobEvents(ctx context.Context, id entropy.JobID, first, last u
 }
 
 // event records a committed job event in the model of the job trees, and checks it.
-func (f *forest) event(j *invariant.Job, e *entropy.JobEvent) {
+func (f *forest) event(j *invariant.Job, e *jobs.JobEvent) {
 	w, a := f.w, &e.Attrs
 	switch e.Type {
-	case entropy.JobMessageReceived:
+	case jobs.JobMessageReceived:
 		if body := string(a.Mail.Body); slices.Contains(f.mail[j.ID], body) || a.Mail.Number != uint64(len(f.mail[j.ID])+1) {
 			w.fail(mailKept, "%s stores %s as message %d after %s", j.ID, body, a.Mail.Number, f.mail[j.ID])
 		}
@@ -105,7 +106,7 @@ func (f *forest) event(j *invariant.Job, e *entropy.JobEvent) {
 		f.count(SpawnRaced, a.Lineage != nil && f.endedAbove(a.Lineage.Ancestors) != "")
 	case entropy.JobAssigned:
 		f.count(Borrowed, f.leases(a.WorkerID) >= w.host(a.WorkerID).slots)
-	case entropy.JobCancelRequested, entropy.JobCanceled, entropy.JobFailed:
+	case jobs.JobCancelRequested, entropy.JobCanceled, entropy.JobFailed:
 		if _, again := f.ended[j.ID]; !again && j.Spec.Actor {
 			f.ended[j.ID] = w.now()
 		}
@@ -171,7 +172,7 @@ func (f *forest) checkSent(to entropy.JobID, body string, number, last uint64) {
 
 // checkPage checks that a reader gets the stored messages in order. If the page says that all children have ended, the
 // reader must have received every message from the successful ones.
-func (f *forest) checkPage(id entropy.JobID, after uint64, page entropy.MailPage) {
+func (f *forest) checkPage(id entropy.JobID, after uint64, page jobs.MailPage) {
 	k, stored := f.w.check, f.mail[id]
 	for i, m := range page.Messages {
 		if m.Number != after+uint64(i)+1 || m.Number > uint64(len(stored)) || stored[m.Number-1] != string(m.Body) {

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func (w *world) host(id entropy.WorkerID) *host {
@@ -54,7 +55,7 @@ func (m *beats) newest() (seq uint64) {
 }
 
 // heartbeat delivers a heartbeat, and checks that the control plane records none newer than those that were sent.
-func (w *world) heartbeat(ctx context.Context, s *actors.System, h *host, b entropy.Heartbeat) (any, error) {
+func (w *world) heartbeat(ctx context.Context, s *actors.System, h *host, b jobs.Heartbeat) (any, error) {
 	c := w.ctl
 	m := c.heard(h.id)
 	m.arrived[b.Incarnation] = max(m.arrived[b.Incarnation], b.Seq)
@@ -83,7 +84,7 @@ func (w *world) heartbeat(ctx context.Context, s *actors.System, h *host, b entr
 func number(incarnation, seq uint64) uint64 { return incarnation<<32 | seq }
 
 // beat models how a worker's actor handles a heartbeat: only one that is newer than all earlier ones renews leases.
-func (c *control) beat(id entropy.WorkerID, b *entropy.Heartbeat) {
+func (c *control) beat(id entropy.WorkerID, b *jobs.Heartbeat) {
 	k, m := c.w.check, c.heard(id)
 	if b.Incarnation != k.Worker(id).Incarnation {
 		return
@@ -118,7 +119,7 @@ func (c *control) renew(r *job.Renew) {
 
 // claim has the control plane answer a claim, and checks the answer against those
 // given before.
-func (w *world) claim(ctx context.Context, s *actors.System, h *host, r entropy.ClaimRequest) (any, error) {
+func (w *world) claim(ctx context.Context, s *actors.System, h *host, r jobs.ClaimRequest) (any, error) {
 	c, asked := w.ctl, r.ClaimSeq
 	if w.mutant == ClaimAgain {
 		r.ClaimSeq = 1<<32 + uint64(w.con.turns) // increasing, unique, and above any number that a worker uses
@@ -139,7 +140,7 @@ func (w *world) claim(ctx context.Context, s *actors.System, h *host, r entropy.
 }
 
 // complete sends completions to the control plane, and checks that a repeat gets the first answer.
-func (w *world) complete(ctx context.Context, s *actors.System, h *host, r entropy.CompleteRequest) (any, error) {
+func (w *world) complete(ctx context.Context, s *actors.System, h *host, r jobs.CompleteRequest) (any, error) {
 	c := w.ctl
 	if w.mutant == NoFencing {
 		r = w.unfenced(r)
@@ -149,7 +150,7 @@ func (w *world) complete(ctx context.Context, s *actors.System, h *host, r entro
 		return v, err
 	}
 	for i, reply := range v {
-		if reply.Verdict == entropy.VerdictAccepted {
+		if reply.Verdict == jobs.VerdictAccepted {
 			w.acceptedOutput(reply.AssignmentID)
 		}
 		if w.check.Completed(h.id, &r.Items[i], reply.Verdict) {
@@ -160,8 +161,8 @@ func (w *world) complete(ctx context.Context, s *actors.System, h *host, r entro
 }
 
 // unfenced bypasses fencing by rewriting each completion to refer to its job's live assignment.
-func (w *world) unfenced(r entropy.CompleteRequest) entropy.CompleteRequest {
-	items := append([]entropy.Completion(nil), r.Items...)
+func (w *world) unfenced(r jobs.CompleteRequest) jobs.CompleteRequest {
+	items := append([]jobs.Completion(nil), r.Items...)
 	for i := range items {
 		if live := w.check.Job(items[i].JobID).Live; live != nil && live.Acked {
 			items[i].AssignmentID = live.ID
@@ -172,12 +173,12 @@ func (w *world) unfenced(r entropy.CompleteRequest) entropy.CompleteRequest {
 }
 
 // registered checks that a confirmed registration is in the journal.
-func (k *checker) registered(h *host, r *entropy.Registered) {
+func (k *checker) registered(h *host, r *jobs.Registered) {
 	k.Promised("the registration of "+string(h.id), k.Worker(h.id).Incarnation >= r.Incarnation)
 }
 
 // granted checks that an assignment that a worker received is in the journal, and that it requires an ACK.
-func (k *checker) granted(a *entropy.Assignment) {
+func (k *checker) granted(a *jobs.Assignment) {
 	if a.Grant.Slots > 0 {
 		k.w.fail("INV-13", "%s is granted to a worker that takes no grants", a.JobID)
 	}
@@ -185,13 +186,13 @@ func (k *checker) granted(a *entropy.Assignment) {
 }
 
 // acked checks that a confirmed ACK is in the journal.
-func (k *checker) acked(a *entropy.Assignment) {
+func (k *checker) acked(a *jobs.Assignment) {
 	m := k.Assignment(a.JobID, a.AssignmentID)
 	k.Promised("the ACK of "+string(a.AssignmentID), m != nil && m.Acked)
 }
 
 // starts checks the start of a run.
-func (k *checker) starts(h *host, a *entropy.Assignment, r *run) {
+func (k *checker) starts(h *host, a *jobs.Assignment, r *run) {
 	k.Started(&invariant.Run{Assignment: a, Worker: h.id, Over: func() bool { return r.over }, Suspended: func() bool { return h.plane.paused }}, h.slots)
 	if limit := k.w.shape.maxRunning; limit > 0 && len(k.Planned()) > limit {
 		k.w.fail("J-9", "%s starts %s beyond the queue's limit of %d", h.id, a.JobID, limit)

@@ -10,6 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // client submits jobs, cancels some, retries some that have ended, drains workers,
@@ -123,7 +125,7 @@ func (cl *client) after(sub entropy.Submission, at time.Duration) {
 func (cl *client) call(what string, do func(ctx context.Context, s *actors.System) (any, error), then func(v any, err error)) {
 	cl.open++
 	answered := false
-	r := &request{w: cl.w, link: &cl.link, from: cl.plane, what: what, ctx: as(entropy.RoleAdmin, "client"), limit: 20 * time.Second, do: do,
+	r := &request{w: cl.w, link: &cl.link, from: cl.plane, what: what, ctx: as(core.RoleAdmin, "client"), limit: 20 * time.Second, do: do,
 		heard: func(v any, err error) {
 			if answered || !known(err) {
 				return
@@ -260,8 +262,8 @@ func (cl *client) retry(id entropy.JobID, op string, patience int) {
 func (cl *client) drain() {
 	h := cl.w.someHost()
 	op, back := cl.w.name("drain"), cl.w.name("resume")
-	cl.mode(h, entropy.WorkerDrain, op, func() {
-		cl.begin(cl.w.between(0, 10*time.Second), func() { cl.mode(h, entropy.WorkerResume, back, func() {}) })
+	cl.mode(h, jobs.WorkerDrain, op, func() {
+		cl.begin(cl.w.between(0, 10*time.Second), func() { cl.mode(h, jobs.WorkerResume, back, func() {}) })
 	})
 }
 
@@ -291,10 +293,10 @@ func (w *world) drawSpec() entropy.JobSpec {
 			BackoffCap:  entropy.Duration(w.between(2*time.Second, 5*time.Second)),
 			LostTimeout: entropy.Duration(w.between(5*time.Second, 30*time.Second))}}
 	if w.chance(w.shape.stop) {
-		s.Disconnect.Worker, s.Grace = entropy.DisconnectStop, entropy.Duration(w.shape.ttl/10)
+		s.Disconnect.Worker, s.Grace = jobs.DisconnectStop, entropy.Duration(w.shape.ttl/10)
 	}
 	if w.chance(w.shape.discard) {
-		s.Disconnect.LateResult = entropy.LateDiscard
+		s.Disconnect.LateResult = jobs.LateDiscard
 	}
 	if w.chance(.2) {
 		s.Disconnect.ReassignAfter = entropy.Duration(w.between(0, w.shape.ttl))

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // control is one run of the control plane's process, from its start to its crash.
@@ -172,18 +173,18 @@ func (w *world) describeMessage(msg any) string {
 	return fmt.Sprintf("%T", msg)
 }
 
-func (w *world) describeCommand(cmd entropy.JobCommand) string {
+func (w *world) describeCommand(cmd jobs.JobCommand) string {
 	t := &w.trace
 	switch m := cmd.(type) {
-	case entropy.Ack:
+	case jobs.Ack:
 		return " " + t.short(string(m.AssignmentID))
-	case entropy.GiveBack:
+	case jobs.GiveBack:
 		return fmt.Sprintf(" %s %s", t.short(string(m.AssignmentID)), m.Cause)
-	case entropy.EndLease:
+	case jobs.EndLease:
 		return fmt.Sprintf(" %s %s", t.short(string(m.AssignmentID)), m.Cause)
-	case entropy.Reattach:
+	case jobs.Reattach:
 		return fmt.Sprintf(" %s (%d)", t.short(string(m.AssignmentID)), m.Incarnation)
-	case entropy.Complete:
+	case jobs.Complete:
 		return fmt.Sprintf(" %s %s %s", t.short(string(m.AssignmentID)), m.Outcome, m.Reason)
 	}
 	return ""

@@ -9,6 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/invariant"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // ioError is a way in which a journal commit can fail.
@@ -156,15 +158,15 @@ func (w *world) forge() {
 	if target == nil {
 		return
 	}
-	r := entropy.CompleteRequest{Incarnation: h.agent.inc, Items: []entropy.Completion{{JobID: id, AssignmentID: target.ID,
-		SpoolID: h.spoolID, CompletionSeq: 1 << 40, Outcome: entropy.OutcomeSucceeded}}}
-	q := &request{w: w, link: &h.link, from: h.agent.plane, what: "forged completion", ctx: as(entropy.RoleWorker, string(h.id)), limit: timeout,
+	r := jobs.CompleteRequest{Incarnation: h.agent.inc, Items: []jobs.Completion{{JobID: id, AssignmentID: target.ID,
+		SpoolID: h.spoolID, CompletionSeq: 1 << 40, Outcome: jobs.OutcomeSucceeded}}}
+	q := &request{w: w, link: &h.link, from: h.agent.plane, what: "forged completion", ctx: as(core.RoleWorker, string(h.id)), limit: timeout,
 		do: func(ctx context.Context, s *actors.System) (any, error) {
 			v, err := s.Complete(ctx, r)
-			if err == nil && v[0].Verdict == entropy.VerdictRefused {
+			if err == nil && v[0].Verdict == jobs.VerdictRefused {
 				w.tally[tally.ForgeryRefused]++
 			}
-			if err == nil && (v[0].Verdict == entropy.VerdictAccepted || v[0].Verdict == entropy.VerdictSuperseded) {
+			if err == nil && (v[0].Verdict == jobs.VerdictAccepted || v[0].Verdict == jobs.VerdictSuperseded) {
 				w.fail("INV-14", "%s reported the completion of %s, which is not its own, and was answered %s", h.id, target.ID, v[0].Verdict)
 			}
 			return v, err

@@ -10,6 +10,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -24,7 +27,7 @@ func (s *shape) takeGrants() {
 }
 
 // makeAlike gives most jobs the same requirements, so that their grants share one pool of slots on a worker; see
-// entropy.Grant.
+// jobs.Grant.
 func (w *world) makeAlike(s *entropy.JobSpec) {
 	if !w.shape.grants || w.chance(.1) {
 		return
@@ -39,7 +42,7 @@ func (w *world) makeAlike(s *entropy.JobSpec) {
 // startLimited limits the default queue, and then starts the client.
 func (cl *client) startLimited() {
 	cl.call("limit", func(ctx context.Context, s *actors.System) (any, error) {
-		p := entropy.Policy{Queues: map[string]entropy.QueuePolicy{entropy.DefaultQueue: {MaxRunning: cl.w.shape.maxRunning}}}
+		p := entropy.Policy{Queues: map[string]service.QueuePolicy{jobs.DefaultQueue: {MaxRunning: cl.w.shape.maxRunning}}}
 		return s.SetPolicy(ctx, p, entropy.Operation{ID: "limit"})
 	}, func(any, error) { cl.start() })
 }
@@ -49,7 +52,7 @@ func (cl *client) startLimited() {
 func (h *host) acceptsGrants() bool { return h.w.shape.grants && h.id != "w2" }
 
 // takeGrants queues the grants among the assignments of the newest claim, and returns the others.
-func (a *agent) takeGrants(items []entropy.Assignment) []entropy.Assignment {
+func (a *agent) takeGrants(items []jobs.Assignment) []jobs.Assignment {
 	if !a.h.acceptsGrants() {
 		return items
 	}
@@ -92,7 +95,7 @@ func (w *world) disturb(h *host, id entropy.JobID) {
 // cuts the host's link, so that the live agent does not learn for a while that it has been superseded.
 func (h *host) registerLate() {
 	r := h.registration(nil)
-	q := &request{w: h.w, link: &h.link, from: h.plane, what: "late registration", ctx: as(entropy.RoleWorker, string(h.id)), limit: timeout,
+	q := &request{w: h.w, link: &h.link, from: h.plane, what: "late registration", ctx: as(core.RoleWorker, string(h.id)), limit: timeout,
 		do: func(ctx context.Context, s *actors.System) (any, error) { return s.Register(ctx, r) }, heard: func(any, error) {}}
 	q.arrive()
 	h.w.cutLink(&h.link)
@@ -111,7 +114,7 @@ func (h *host) advance() {
 	}
 	if a := h.agent; a != nil {
 		for _, item := range back {
-			a.returns = append(a.returns, entropy.Refusal{JobID: item.JobID, AssignmentID: item.AssignmentID, Transient: true})
+			a.returns = append(a.returns, jobs.Refusal{JobID: item.JobID, AssignmentID: item.AssignmentID, Transient: true})
 		}
 		if a.inc != 0 && len(a.returns) > 0 {
 			a.refuse(a.returns)
@@ -122,10 +125,10 @@ func (h *host) advance() {
 
 // reportStart reports the start of a granted job with an ACK, if the job is still running after a delay. A shorter
 // job's completion reports its start.
-func (a *agent) reportStart(item *entropy.Assignment) {
+func (a *agent) reportStart(item *jobs.Assignment) {
 	a.later(a.w.shape.longestRun/2, func() {
 		if a.inc != 0 && a.h.running(item.AssignmentID) != nil {
-			a.ack([]entropy.Assignment{*item}, nil, a.w.now())
+			a.ack([]jobs.Assignment{*item}, nil, a.w.now())
 		}
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/simgrant"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // host is a model worker: its supervisor, its spool, and the agent that talks to
@@ -32,10 +33,10 @@ type host struct {
 	spoolID string
 	spooled uint64
 	started map[entropy.AssignmentID]bool // the assignments that were ever started; survives a reboot
-	decided map[entropy.AssignmentID]entropy.Verdict
+	decided map[entropy.AssignmentID]jobs.Verdict
 
 	grants   simgrant.Queue
-	recalled uint64 // see entropy.Directives.Recall
+	recalled uint64 // see jobs.Directives.Recall
 }
 
 // run is one execution of an assignment on a host.
@@ -49,7 +50,7 @@ type run struct {
 
 // entry is a result in the spool.
 type entry struct {
-	completion entropy.Completion
+	completion jobs.Completion
 	durable    bool
 	staged     bool // its artifacts are at the control plane
 	attached   bool // its artifacts were sent inline with a completion
@@ -64,8 +65,8 @@ func (w *world) buildHosts() {
 		h := &host{w: w, id: id, link: simnet.Link{Name: string(id)}, slots: 1 + w.rng.IntN(w.shape.slots),
 			cpu:    entropy.Amount(2+w.rng.IntN(3)) * entropy.Unit,
 			labels: map[string]string{"zone": []string{"a", "b"}[i%2]}, plane: &plane{name: string(id), dead: true}, spoolID: w.name("spool"),
-			started: make(map[entropy.AssignmentID]bool), decided: make(map[entropy.AssignmentID]entropy.Verdict)}
-		h.labels[entropy.LabelActors] = "yes"
+			started: make(map[entropy.AssignmentID]bool), decided: make(map[entropy.AssignmentID]jobs.Verdict)}
+		h.labels[jobs.LabelActors] = "yes"
 		w.hosts = append(w.hosts, h)
 	}
 }
@@ -170,16 +171,16 @@ func (h *host) running(id entropy.AssignmentID) *run {
 }
 
 // start executes an assignment, unless it was started before.
-func (h *host) start(a *entropy.Assignment, trust time.Duration) {
+func (h *host) start(a *jobs.Assignment, trust time.Duration) {
 	w := h.w
 	if h.started[a.AssignmentID] {
 		return
 	}
 	h.started[a.AssignmentID] = true
 	r := &run{held: entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID}, spec: &a.Spec, trust: trust}
-	if a.Spec.Disconnect.Worker == entropy.DisconnectStop && w.now() >= trust-killLead {
+	if a.Spec.Disconnect.Worker == jobs.DisconnectStop && w.now() >= trust-killLead {
 		h.runs = append(h.runs, r)
-		h.finish(r, entropy.Completion{Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonContract}) // the answer came too late
+		h.finish(r, jobs.Completion{Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonContract}) // the answer came too late
 		return
 	}
 	w.note("%s starts %s %s", h.id, a.JobID, w.trace.short(string(a.AssignmentID)))
@@ -194,7 +195,7 @@ func (h *host) start(a *entropy.Assignment, trust time.Duration) {
 	} else {
 		exit()
 	}
-	if a.Spec.Disconnect.Worker == entropy.DisconnectStop {
+	if a.Spec.Disconnect.Worker == jobs.DisconnectStop {
 		h.guard(r)
 	}
 }
@@ -216,9 +217,9 @@ func (h *host) keepContract(r *run) {
 	if h.w.mutant == ContractIgnored {
 		r.trust = h.w.now() + time.Hour
 	}
-	if !r.over && r.spec.Disconnect.Worker == entropy.DisconnectStop && h.w.now() >= r.trust-killLead {
+	if !r.over && r.spec.Disconnect.Worker == jobs.DisconnectStop && h.w.now() >= r.trust-killLead {
 		h.w.tally[tally.StoppedByContract]++
-		h.finish(r, entropy.Completion{Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonContract})
+		h.finish(r, jobs.Completion{Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonContract})
 	}
 }
 
@@ -230,24 +231,24 @@ func (h *host) stop(id entropy.AssignmentID, why entropy.Reason) {
 	}
 	r.stopping = why
 	h.w.after(h.plane, h.w.between(0, time.Second), func() {
-		h.finish(r, entropy.Completion{Outcome: entropy.OutcomeStopped, Reason: why})
+		h.finish(r, jobs.Completion{Outcome: jobs.OutcomeStopped, Reason: why})
 	})
 }
 
 // exit simulates a job's own exit, with a random outcome.
 func (h *host) exit(r *run) {
-	c := entropy.Completion{Outcome: entropy.OutcomeSucceeded}
+	c := jobs.Completion{Outcome: jobs.OutcomeSucceeded}
 	code := 0
 	switch s := &h.w.shape; {
 	case h.w.chance(s.breaking):
-		c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonWorkerError, "the executor broke"
+		c.Outcome, c.Reason, c.Message = jobs.OutcomeFailed, entropy.ReasonWorkerError, "the executor broke"
 	case h.w.chance(s.failing):
 		code = 1 + h.w.rng.IntN(2)
-		c.Outcome, c.Reason, c.ExitCode = entropy.OutcomeFailed, entropy.ReasonExit, &code
+		c.Outcome, c.Reason, c.ExitCode = jobs.OutcomeFailed, entropy.ReasonExit, &code
 	default:
 		c.ExitCode = &code
 		if s.grants {
-			c.Usage = &entropy.Usage{Wall: entropy.Duration(s.longestRun / 8)} // understate the run time, so that grants queue up on the host
+			c.Usage = &jobs.Usage{Wall: entropy.Duration(s.longestRun / 8)} // understate the run time, so that grants queue up on the host
 		}
 		if len(r.spec.Artifacts) > 0 {
 			content := contentOf(r.held.JobID)
@@ -267,7 +268,7 @@ func hashOf(b []byte) string {
 
 // finish puts the result of a run into the spool and, once that is on disk, has
 // it reported.
-func (h *host) finish(r *run, c entropy.Completion) {
+func (h *host) finish(r *run, c jobs.Completion) {
 	w := h.w
 	if r.over {
 		return

@@ -8,6 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
 
@@ -25,7 +27,7 @@ type journal struct {
 	w     *world
 	plane *plane
 	disk  *disk
-	taps  []func([]entropy.Change)
+	taps  []func([]core.Change)
 
 	pending  []*appending
 	writing  []*appending
@@ -39,7 +41,7 @@ var _ actors.Journal = (*journal)(nil)
 
 // appending is an append in progress.
 type appending struct {
-	changes  []entropy.Change
+	changes  []core.Change
 	liveness *actors.Liveness // set instead of changes for a liveness save
 	then     func(error)
 	stored   bool
@@ -54,7 +56,7 @@ func newJournal(w *world, p *plane) *journal {
 }
 
 // Append waits until the batch that its changes went into is durable.
-func (j *journal) Append(_ context.Context, changes ...entropy.Change) (entropy.Position, error) {
+func (j *journal) Append(_ context.Context, changes ...core.Change) (entropy.Position, error) {
 	wait, done := j.w.con.enter(j.plane), make(chan struct{})
 	a := &appending{changes: changes, then: func(error) { close(done) }}
 	if err := j.begin(a); err != nil || j.w.mutant == ReplyBeforeCommit {
@@ -67,8 +69,8 @@ func (j *journal) Append(_ context.Context, changes ...entropy.Change) (entropy.
 	return a.pos, a.err
 }
 
-func (j *journal) AppendThen(change entropy.Change, then func(error)) {
-	a := &appending{changes: []entropy.Change{change}, then: then}
+func (j *journal) AppendThen(change core.Change, then func(error)) {
+	a := &appending{changes: []core.Change{change}, then: then}
 	if err := j.begin(a); err != nil || j.w.mutant == ReplyBeforeCommit {
 		a.then = func(error) {}
 		then(err)
@@ -202,7 +204,7 @@ func (j *journal) commit(batch []*appending) {
 
 // inform passes the committed changes, in order, to the callbacks that were registered with Tap.
 func (j *journal) inform(batch []*appending) {
-	var changes []entropy.Change
+	var changes []core.Change
 	for _, a := range batch {
 		if a.stored {
 			changes = append(changes, a.changes...)
@@ -261,10 +263,10 @@ func (j *journal) Position() entropy.Position {
 }
 
 // Tap and the methods below implement actors.Journal.
-func (j *journal) Tap(f func([]entropy.Change)) { j.taps = append(j.taps, f) }
+func (j *journal) Tap(f func([]core.Change)) { j.taps = append(j.taps, f) }
 
 // UnmadeArrays returns nil, because the simulated arrays are small enough to be created in full at submission.
-func (j *journal) UnmadeArrays(context.Context) ([]*entropy.Array, error) { return nil, nil }
+func (j *journal) UnmadeArrays(context.Context) ([]*jobs.Array, error) { return nil, nil }
 
 func (j *journal) LastClaim(ctx context.Context, w entropy.WorkerID) (incarnation, seq uint64, items []entropy.Held, err error) {
 	if j.w.mutant == ClaimForgotten {

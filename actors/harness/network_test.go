@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // request is a call in flight.
@@ -68,29 +69,29 @@ func (w *world) describeAnswer(v any, err error) string {
 		return string(entropy.ErrorCode(err))
 	}
 	switch m := v.(type) {
-	case entropy.Registered:
+	case jobs.Registered:
 		s := fmt.Sprintf("incarnation %d", m.Incarnation)
 		for _, h := range m.Held {
 			s += fmt.Sprintf(" %s=%s", w.trace.short(string(h.AssignmentID)), h.Verdict)
 		}
 		return s
-	case entropy.ClaimReply:
+	case jobs.ClaimReply:
 		s := "granted"
 		for _, a := range m.Assignments {
 			s += fmt.Sprintf(" %s=%s revoked=%t", a.JobID, w.trace.short(string(a.AssignmentID)), a.Revoked)
 		}
 		return s
-	case entropy.HeartbeatReply:
+	case jobs.HeartbeatReply:
 		return w.describeDirectives(m.Directives)
-	case entropy.Directives:
+	case jobs.Directives:
 		return w.describeDirectives(m)
-	case []entropy.ItemResult:
+	case []jobs.ItemResult:
 		s := ""
 		for _, i := range m {
 			s += fmt.Sprintf(" %s=%s", w.trace.short(string(i.AssignmentID)), codeOf(i.Error))
 		}
 		return s
-	case []entropy.CompletionReply:
+	case []jobs.CompletionReply:
 		s := ""
 		for _, i := range m {
 			s += fmt.Sprintf(" %s=%s repeat=%t", w.trace.short(string(i.AssignmentID)), i.Verdict, i.Repeat)
@@ -108,7 +109,7 @@ func (w *world) describeAnswer(v any, err error) string {
 	return "done"
 }
 
-func (w *world) describeDirectives(d entropy.Directives) string {
+func (w *world) describeDirectives(d jobs.Directives) string {
 	s := fmt.Sprintf("drain=%t", d.Drain)
 	for _, x := range d.Stop {
 		s += fmt.Sprintf(" stop %s (%s)", w.trace.short(string(x.AssignmentID)), x.Reason)

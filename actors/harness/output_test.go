@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // OutputSurvived counts crashes of the control plane after which accepted output was checked.
@@ -19,7 +20,7 @@ type outputs struct {
 func outputOf(a entropy.AssignmentID) string { return "output of " + string(a) }
 
 // attachment returns the output and files to send inline with a spooled result, or nil.
-func (a *agent) attachment(e *entry) *entropy.Attachment {
+func (a *agent) attachment(e *entry) *jobs.Attachment {
 	if !a.w.shape.ahead {
 		return nil
 	}
@@ -30,7 +31,7 @@ func (a *agent) attachment(e *entry) *entropy.Attachment {
 	if o.attached[id] = !e.detached; e.detached {
 		return nil
 	}
-	attachment := &entropy.Attachment{Stdout: []byte(outputOf(id))}
+	attachment := &jobs.Attachment{Stdout: []byte(outputOf(id))}
 	if e.attached && !e.staged {
 		attachment.Files = [][]byte{contentOf(e.completion.JobID)}
 	}

@@ -37,7 +37,7 @@ type shape struct {
 	policies                             int
 
 	ahead      bool // workers prefetch jobs before a slot is free
-	grants     bool // some workers also start jobs without an ACK; see entropy.Grant
+	grants     bool // some workers also start jobs without an ACK; see jobs.Grant
 	maxRunning int  // limit of the default queue, or 0 for no limit
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
 
@@ -98,7 +99,7 @@ func (s *shelf) AppendLog(a entropy.AssignmentID, _ string, _ int64, p []byte) (
 	return int64(len(p)), nil
 }
 
-func (s *shelf) PutLogs(outputs map[entropy.AssignmentID]*entropy.Attachment) error {
+func (s *shelf) PutLogs(outputs map[entropy.AssignmentID]*jobs.Attachment) error {
 	if !s.alive() {
 		return gone()
 	}

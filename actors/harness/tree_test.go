@@ -8,6 +8,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // forest models the trees of parent and child jobs in a simulation whose jobs are actors. Each attempt submits the
@@ -48,10 +51,10 @@ func (f *forest) limit() {
 		slots += h.slots
 	}
 	p := entropy.Policy{ReserveAfter: entropy.Duration(time.Second), MaxRetrying: w.rng.IntN(2),
-		Queues:  map[string]entropy.QueuePolicy{entropy.DefaultQueue: {MaxRunning: w.rng.IntN(3)}},
-		Tenants: map[string]entropy.TenantPolicy{entropy.DefaultTenant: {Weight: 1, MaxRunning: w.rng.IntN(3)}}}
+		Queues:  map[string]service.QueuePolicy{jobs.DefaultQueue: {MaxRunning: w.rng.IntN(3)}},
+		Tenants: map[string]service.TenantPolicy{jobs.DefaultTenant: {Weight: 1, MaxRunning: w.rng.IntN(3)}}}
 	if slots > 1 && w.chance(.5) {
-		p.Gates = []entropy.Gate{{Slots: slots - 1, Priority: 10}}
+		p.Gates = []service.Gate{{Slots: slots - 1, Priority: 10}}
 	}
 	w.note("limits: %+v %+v %+v, max-retrying %d", p.Gates, p.Queues, p.Tenants, p.MaxRetrying)
 	w.client.call("policy", func(ctx context.Context, s *actors.System) (any, error) {
@@ -87,11 +90,11 @@ func (f *forest) send(call caller, from string, to entropy.JobID, n int, last ui
 	}
 	body := fmt.Sprintf(`"%s/%d"`, from, n)
 	call("send to "+string(to), func(ctx context.Context, s *actors.System) (any, error) {
-		return s.Send(ctx, to, entropy.Outgoing{Body: json.RawMessage(body), Key: fmt.Sprint(n)})
+		return s.Send(ctx, to, jobs.Outgoing{Body: json.RawMessage(body), Key: fmt.Sprint(n)})
 	}, func(v any, err error) {
 		switch entropy.ErrorCode(err) {
 		case "":
-			number := v.(entropy.Sent).Number
+			number := v.(jobs.Sent).Number
 			f.checkSent(to, body, number, last)
 			f.send(call, from, to, n+1, number, then)
 		case entropy.CodeConflict:
@@ -146,7 +149,7 @@ func (a *attempt) end() {
 	switch {
 	case a.w.chance(.1):
 		a.w.tally[Snoozed]++
-		a.h.finish(a.r, entropy.Completion{Outcome: entropy.OutcomeFailed, Reason: entropy.ReasonExit, Snooze: true, RetryAfter: entropy.Duration(time.Second)})
+		a.h.finish(a.r, jobs.Completion{Outcome: jobs.OutcomeFailed, Reason: entropy.ReasonExit, Snooze: true, RetryAfter: entropy.Duration(time.Second)})
 	case !a.doomed[a.job.Root()] || a.job.Spec.Actor && a.scriptOf(a.job).detached:
 		a.exit()
 	}
@@ -154,9 +157,9 @@ func (a *attempt) end() {
 
 // call repeats a request with the attempt's token. A superseded attempt exits.
 func (a *attempt) call(what string, do func(context.Context, *actors.System) (any, error), then func(any, error)) {
-	who := entropy.Principal{Role: entropy.RoleJob, Name: string(a.job.ID), Token: string(a.r.held.AssignmentID)}
+	who := core.Principal{Role: core.RoleJob, Name: string(a.job.ID), Token: string(a.r.held.AssignmentID)}
 	answered := false
-	r := &request{w: a.w, link: &a.h.link, from: a.h.plane, what: what, ctx: entropy.WithPrincipal(context.Background(), who), limit: 20 * time.Second, do: do,
+	r := &request{w: a.w, link: &a.h.link, from: a.h.plane, what: what, ctx: core.WithPrincipal(context.Background(), who), limit: 20 * time.Second, do: do,
 		heard: func(v any, err error) {
 			if answered || a.r.over || !known(err) {
 				return
@@ -216,13 +219,13 @@ func (a *attempt) report(s *script) {
 
 func (a *attempt) receive(after uint64) {
 	a.call("receive", func(ctx context.Context, s *actors.System) (any, error) {
-		return s.Receive(ctx, entropy.MailQuery{JobID: a.job.ID, After: &after, Limit: 3})
+		return s.Receive(ctx, jobs.MailQuery{JobID: a.job.ID, After: &after, Limit: 3})
 	}, func(v any, err error) {
 		if err != nil {
 			a.w.fail(mailKept, "%s cannot receive after message %d: %v", a.job.ID, after, err)
 			return
 		}
-		page := v.(entropy.MailPage)
+		page := v.(jobs.MailPage)
 		a.checkPage(a.job.ID, after, page)
 		if len(page.Messages) == 0 && page.Children == 0 {
 			a.end()

@@ -7,6 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/internal/invariant"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // This file holds the client's scheduling requests: dependencies, holds, priorities, preemption and concurrency keys.
@@ -19,9 +20,9 @@ func (cl *client) tie(subs []entropy.Submission) {
 		if up == "" || !w.chance(w.shape.after) {
 			continue
 		}
-		on := entropy.OnSuccess
+		on := jobs.OnSuccess
 		if w.rng.IntN(2) == 0 {
-			on = entropy.OnEnd
+			on = jobs.OnEnd
 		}
 		subs[i].Spec.After = []entropy.Dependency{{Job: up, On: on}}
 	}
@@ -34,7 +35,7 @@ func (w *world) drawWishes(s *entropy.JobSpec) {
 	}
 	if w.chance(w.shape.keyed) {
 		s.ConcurrencyKey = []string{"red", "blue"}[w.rng.IntN(2)]
-		s.Disconnect.Worker, s.Grace = entropy.DisconnectStop, entropy.Duration(w.shape.ttl/10)
+		s.Disconnect.Worker, s.Grace = jobs.DisconnectStop, entropy.Duration(w.shape.ttl/10)
 	}
 	s.Preemptible = w.chance(w.shape.preemptible) && !s.Retry.NoRetry
 	if w.chance(.1) {

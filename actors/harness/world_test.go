@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
@@ -203,12 +203,12 @@ func (w *world) end() {
 }
 
 // as returns the context of a caller.
-func as(role entropy.Role, name string) context.Context {
-	return entropy.WithPrincipal(context.Background(), entropy.Principal{Role: role, Name: name, KeyHash: keyOf(role, name)})
+func as(role core.Role, name string) context.Context {
+	return core.WithPrincipal(context.Background(), core.Principal{Role: role, Name: name, KeyHash: keyOf(role, name)})
 }
 
-func keyOf(role entropy.Role, name string) string {
-	if role != entropy.RoleWorker {
+func keyOf(role core.Role, name string) string {
+	if role != core.RoleWorker {
 		return ""
 	}
 	return "key-" + name

@@ -11,12 +11,14 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/dirwait"
 	"github.com/entropy-fabric/entropy/actors/internal/leases"
 	"github.com/entropy-fabric/entropy/actors/internal/turnbox"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
 // Journal is the subset of the journal that the actor uses.
 type Journal interface {
-	AppendThen(change entropy.Change, then func(error))
+	AppendThen(change core.Change, then func(error))
 	Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error)
 }
 
@@ -31,7 +33,7 @@ type Fleet interface {
 	// to run it.
 	Needed(j *entropy.Job) []entropy.WorkerID
 	// Stop asks a worker to end an assignment.
-	Stop(w entropy.WorkerID, d entropy.StopDirective)
+	Stop(w entropy.WorkerID, d jobs.StopDirective)
 	// Silence returns how long ago a worker was last heard from, not counting the control plane's downtime, or 0 if its
 	// heartbeat is not overdue. The listening argument is the current value of Config.Listening.
 	Silence(w entropy.WorkerID, listening time.Duration) time.Duration
@@ -66,7 +68,7 @@ type Config struct {
 	NumberJump uint64
 
 	// Outage returns the workers that went down recently.
-	Outage func() *entropy.Outage
+	Outage func() *jobs.Outage
 
 	// MinTTL returns the shortest lease that a job may be granted now.
 	MinTTL func(*entropy.JobSpec) time.Duration
@@ -95,8 +97,8 @@ type Actor struct {
 	renewedAt  time.Duration // the last renewal, by Config.Listening
 	ackBy      time.Duration // the ACK deadline, by the same clock; 0 once ACKed
 	timer      *time.Timer
-	presumed   map[entropy.AssignmentID]entropy.EndLease // the cause to record if the lease expires; see presume
-	seen       map[entropy.AssignmentID]sighting         // the last heartbeats of each assignment
+	presumed   map[entropy.AssignmentID]jobs.EndLease // the cause to record if the lease expires; see presume
+	seen       map[entropy.AssignmentID]sighting      // the last heartbeats of each assignment
 
 	multiNode multiNodeState // only for a multi-node job
 	mail      *mailIndex     // nil until it is needed
@@ -113,7 +115,7 @@ type Actor struct {
 
 // New returns the actor of a job. The actor loads the job's state when it receives its first message.
 func New(cfg *Config, id entropy.JobID) *Actor {
-	return &Actor{cfg: cfg, id: id, entity: entropy.Entity(entropy.KindJob, string(id))}
+	return &Actor{cfg: cfg, id: id, entity: core.Entity(entropy.KindJob, string(id))}
 }
 
 // tick is the lease timer's message.
@@ -126,10 +128,10 @@ type retryLoad struct{}
 func (a *Actor) Receive(c *es.Context) {
 	switch m := c.Message().(type) {
 	case *Command:
-		if ack, ok := m.Cmd.(entropy.Ack); !ok || !a.onJoin(c, ack) {
+		if ack, ok := m.Cmd.(jobs.Ack); !ok || !a.onJoin(c, ack) {
 			a.onCommand(c, m)
 		}
-	case *FindMail, FindReply, entropy.PutMail, entropy.ReplyToMail, entropy.FinishMail, claims.Save:
+	case *FindMail, FindReply, jobs.PutMail, jobs.ReplyToMail, jobs.FinishMail, claims.Save:
 		a.onMail(c, m)
 	case turnbox.Next, turnbox.Await, turnbox.Change:
 		a.onTurns(c, m)
@@ -207,39 +209,39 @@ func (a *Actor) onCommand(c *es.Context, m *Command) {
 }
 
 // enrich fills in the fields of a command that depend on the fleet, the policy or the clock.
-func (a *Actor) enrich(cmd entropy.JobCommand) entropy.JobCommand {
+func (a *Actor) enrich(cmd jobs.JobCommand) jobs.JobCommand {
 	fleet := a.cfg.Fleet
 	switch m := cmd.(type) {
-	case entropy.Assign:
+	case jobs.Assign:
 		m.TTL = a.leaseTTL(m.TTL)
 		return m
-	case entropy.Reattach:
+	case jobs.Reattach:
 		m.TTL = a.leaseTTL(m.TTL)
 		return m
-	case entropy.EndLease:
+	case jobs.EndLease:
 		m.Eligible, m.NobodyLeft, m.Needed = fleet.Eligible(&a.job.Spec), a.nobodyLeft(), a.needed()
 		m.ReassignAfter, m.SeenAt = a.cfg.Policy().ReassignAfterIn(a.job.QueueName()), a.seen[m.AssignmentID].running
 		if w := a.job.Holder(m.AssignmentID); w != "" {
 			m.Silence = fleet.Silence(w, a.cfg.Listening())
 		}
-		if m.Cause == entropy.CauseWorkerLost { // gossip can report a worker dead before its heartbeat is overdue
+		if m.Cause == jobs.CauseWorkerLost { // gossip can report a worker dead before its heartbeat is overdue
 			m.Silence = max(m.Silence, a.cfg.TTL/3)
 		}
-		if a.cfg.Outage != nil && m.Cause != entropy.CauseForgotten {
+		if a.cfg.Outage != nil && m.Cause != jobs.CauseForgotten {
 			m.Outage = a.cfg.Outage()
 		}
 		return m
-	case entropy.Complete:
-		if m.Needed = a.needed(); m.Needed == nil && m.Outcome == entropy.OutcomeSucceeded {
+	case jobs.Complete:
+		if m.Needed = a.needed(); m.Needed == nil && m.Outcome == jobs.OutcomeSucceeded {
 			return cmd // returning m would allocate
 		}
-		if m.Outcome != entropy.OutcomeStopped && m.Reason != entropy.ReasonWorkerError {
+		if m.Outcome != jobs.OutcomeStopped && m.Reason != entropy.ReasonWorkerError {
 			return m // it cannot count as a loss
 		}
 		m.Eligible, m.NobodyLeft = fleet.Eligible(&a.job.Spec), fleet.NobodyLeft(a.job, m.WorkerID) // use m.WorkerID, because a late result has no lease
 		m.SeenAt = a.seen[m.AssignmentID].running
 		return m
-	case entropy.Wake:
+	case jobs.Wake:
 		m.MailFloor = a.mailFloor()
 		m.NoRetrySlot = a.job.State == entropy.Retrying && a.job.NeedsRetrySlot() && !a.job.WakeAt().After(a.cfg.Now()) && !a.cfg.Retries.RetrySlot(a.job)
 		m.Unsettled = !a.cfg.Settled()
@@ -247,11 +249,11 @@ func (a *Actor) enrich(cmd entropy.JobCommand) entropy.JobCommand {
 			m.Silence = fleet.Silence(t.WorkerID, a.cfg.Listening())
 		}
 		return m
-	case entropy.GiveBack:
+	case jobs.GiveBack:
 		if reasons.DirectoryWait.In(m.Message) && dirwait.Deletion(a.job) != "" { // the directory will not appear on this worker either
-			m.Cause, m.Message = entropy.CauseRefused, dirwait.Deletion(a.job)
+			m.Cause, m.Message = jobs.CauseRefused, dirwait.Deletion(a.job)
 		}
-		m.NobodyLeft = m.Cause == entropy.CauseRefused && a.job.Lease != nil && fleet.NobodyLeft(a.job, m.WorkerID)
+		m.NobodyLeft = m.Cause == jobs.CauseRefused && a.job.Lease != nil && fleet.NobodyLeft(a.job, m.WorkerID)
 		return m
 	}
 	return cmd
@@ -276,7 +278,7 @@ func (a *Actor) reload(c *es.Context) error {
 		return err
 	}
 	a.loadFailed = false
-	a.follow(c, &entropy.Decision{})
+	a.follow(c, &jobs.Decision{})
 	return nil
 }
 
@@ -294,7 +296,7 @@ func (a *Actor) load() error {
 }
 
 // follow updates the timer to match the lease, and forwards a stop request to the worker.
-func (a *Actor) follow(c *es.Context, d *entropy.Decision) {
+func (a *Actor) follow(c *es.Context, d *jobs.Decision) {
 	l := a.job.Lease
 	if a.job.Spec.Nodes != nil {
 		defer a.followMembers(c, d)
@@ -319,6 +321,6 @@ func (a *Actor) follow(c *es.Context, d *entropy.Decision) {
 		}
 	}
 	if d.Stop != "" && l != nil && a.job.Spec.Nodes == nil {
-		a.cfg.Fleet.Stop(l.WorkerID, entropy.StopDirective{AssignmentID: l.AssignmentID, Reason: d.Stop})
+		a.cfg.Fleet.Stop(l.WorkerID, jobs.StopDirective{AssignmentID: l.AssignmentID, Reason: d.Stop})
 	}
 }

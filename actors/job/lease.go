@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // arm sets the timer to the earliest possible expiry of the lease, or to the ACK deadline if that is sooner.
@@ -56,7 +57,7 @@ func (a *Actor) onTick(c *es.Context, m tick) {
 		a.postpone(c, err)
 		return
 	}
-	var end entropy.JobCommand
+	var end jobs.JobCommand
 	switch granted := a.job.Granted(); {
 	case granted && a.ackBy > a.cfg.Listening():
 		a.arm(c)
@@ -66,7 +67,7 @@ func (a *Actor) onTick(c *es.Context, m tick) {
 	case !granted && a.ackBy != 0 && a.ackBy <= a.cfg.Listening():
 		id := cmp.Or(a.multiNode.gathering.Missing(a.job.Members()), a.assignment)
 		worker := a.job.Holder(id)
-		end = entropy.GiveBack{AssignmentID: id, WorkerID: worker, Cause: entropy.CauseNoAck,
+		end = jobs.GiveBack{AssignmentID: id, WorkerID: worker, Cause: jobs.CauseNoAck,
 			Message: "no ACK from " + string(worker) + " within " + a.job.AckTimeout().String()}
 	default:
 		a.arm(c)
@@ -118,7 +119,7 @@ func (a *Actor) onPreview(c *es.Context, m *Preview) (any, error) {
 	if err := a.reload(c); err != nil {
 		return nil, err
 	}
-	if a.job.Spec.Disconnect.Worker == entropy.DisconnectStop && a.leaseTTL(m.Assign.TTL) != m.Assign.TTL {
+	if a.job.Spec.Disconnect.Worker == jobs.DisconnectStop && a.leaseTTL(m.Assign.TTL) != m.Assign.TTL {
 		return nil, nil // no prefetching: the job needs a longer lease, which must be recorded first
 	}
 	if assignment, ok := a.job.Preview(m.Assign, a.cfg.Now()); ok {
@@ -141,16 +142,16 @@ func (a *Actor) onRenew(c *es.Context, m *Renew) {
 	} else if m.Spooled && (a.reload(c) != nil || !a.awaitsUpload(&m.Held)) {
 		return // the attempt has ended, and its completion will report the outcome
 	}
-	cmd := entropy.Reattach{AssignmentID: m.AssignmentID, WorkerID: m.WorkerID, Incarnation: m.Incarnation, TTL: a.cfg.TTL}
+	cmd := jobs.Reattach{AssignmentID: m.AssignmentID, WorkerID: m.WorkerID, Incarnation: m.Incarnation, TTL: a.cfg.TTL}
 	a.execute(c, step{cmd: cmd, then: func(_ *es.Context, out *Outcome, err error) {
 		if err != nil {
 			return // the next heartbeat asks again
 		}
 		d := &out.Decision
-		if m.Spooled && d.Verdict == entropy.VerdictStop {
+		if m.Spooled && d.Verdict == jobs.VerdictStop {
 			return // there is nothing left to stop, and its result may still count
 		}
-		if d.Verdict != entropy.VerdictKeep || d.Stop != "" {
+		if d.Verdict != jobs.VerdictKeep || d.Stop != "" {
 			m.ReplyTo.Tell(m.Answer(m.AssignmentID, d.Verdict, d.Stop))
 		}
 	}})
@@ -159,7 +160,7 @@ func (a *Actor) onRenew(c *es.Context, m *Renew) {
 // awaitsUpload reports whether a lost attempt that has ended should try to regain its lease. The lease keeps the job
 // from running again while the worker uploads the result. A worker of release 0.5.0 or earlier reports no phase then.
 func (a *Actor) awaitsUpload(h *entropy.Held) bool {
-	return h.Phase == entropy.PhaseSent && a.job.Spec.Disconnect.LateResult != entropy.LateDiscard || a.job.AwaitsCheckpoint(h.AssignmentID)
+	return h.Phase == jobs.PhaseSent && a.job.Spec.Disconnect.LateResult != jobs.LateDiscard || a.job.AwaitsCheckpoint(h.AssignmentID)
 }
 
 // renew records a heartbeat for the live lease or one of its members. It reports false if the assignment is not

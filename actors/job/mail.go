@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/internal/claims"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // FindMail asks which of the job's events hold its next messages. The answer is a [*FoundMail].
@@ -24,10 +25,10 @@ type FindReply struct{ Number uint64 }
 type FoundMail struct {
 	Job      *entropy.Job // shared; must not be modified
 	Versions []uint64     // ascending
-	KeySum   uint32       // for FindReply; see entropy.MailReply
+	KeySum   uint32       // for FindReply; see jobs.MailReply
 }
 
-// Repeated is the reply to an [entropy.PutMail] with a duplicate key. A PutMail without a body only looks up its
+// Repeated is the reply to an [jobs.PutMail] with a duplicate key. A PutMail without a body only looks up its
 // key.
 type Repeated struct{ Number, Version uint64 }
 
@@ -63,14 +64,14 @@ func (a *Actor) surviving(number uint64) uint64 {
 func (a *Actor) nextMail(number uint64) uint64 { return a.job.ActorRecord().Gaps.Next(number) }
 
 // forgottenBy returns the number of the message that drops out of the mailIndex when the message with the given number
-// is added, or 0. The index holds at most entropy.MaxMailbox messages, unless a named actor has more waiting.
+// is added, or 0. The index holds at most jobs.MaxMailbox messages, unless a named actor has more waiting.
 func (a *Actor) forgottenBy(newest uint64) uint64 {
 	gaps := a.job.ActorRecord().Gaps
-	return min(a.job.Mail().Done, gaps.Number(max(gaps.Count(newest), entropy.MaxMailbox)-entropy.MaxMailbox))
+	return min(a.job.Mail().Done, gaps.Number(max(gaps.Count(newest), jobs.MaxMailbox)-jobs.MaxMailbox))
 }
 
 // mailIndex locates a job's newest messages among its events. It covers at least the messages that the job has not
-// marked as done. It is extended backward as needed, up to entropy.MaxMailbox messages.
+// marked as done. It is extended backward as needed, up to jobs.MaxMailbox messages.
 type mailIndex struct {
 	version  uint64    // the job version that the index reflects
 	unseen   uint64    // the events up to this version were not read
@@ -88,13 +89,13 @@ type mailEntry struct {
 }
 
 // note adds an event. A reply may be noted before its message.
-func (x *mailIndex) note(e *entropy.JobEvent, version uint64) {
+func (x *mailIndex) note(e *jobs.JobEvent, version uint64) {
 	m := e.Attrs.Mail
-	if e.Type != entropy.JobMessageReceived && e.Type != entropy.JobMessageReplied {
+	if e.Type != jobs.JobMessageReceived && e.Type != jobs.JobMessageReplied {
 		return
 	}
 	entry := x.messages[m.Number]
-	if e.Type == entropy.JobMessageReplied {
+	if e.Type == jobs.JobMessageReplied {
 		entry.reply, entry.rejected = min(version, cmp.Or(entry.reply, version)), entry.rejected || m.Rejected != ""
 	} else {
 		entry.version, entry.bytes, entry.key, entry.keySum = version, m.Bytes, m.Key, m.KeySum
@@ -106,21 +107,21 @@ func (x *mailIndex) note(e *entropy.JobEvent, version uint64) {
 }
 
 // followMail applies committed events to the indexes that are loaded.
-func (a *Actor) followMail(events []entropy.JobEvent) {
+func (a *Actor) followMail(events []jobs.JobEvent) {
 	for i := range events {
 		if a.claims != nil {
 			a.claims.Apply(&events[i])
 		}
-		a.unsaved = a.unsaved && events[i].Type != entropy.JobStateSaved
+		a.unsaved = a.unsaved && events[i].Type != jobs.JobStateSaved
 		if a.timeouts != nil {
 			a.timeouts.Apply(&events[i])
 		}
-		if events[i].Type == entropy.JobStarted && a.job.Spec.Actor {
+		if events[i].Type == jobs.JobStarted && a.job.Spec.Actor {
 			a.delivered = new(uint64)
-		} else if events[i].Type == entropy.JobReattached {
+		} else if events[i].Type == jobs.JobReattached {
 			a.delivered = nil
 		}
-		if events[i].Type == entropy.JobMessageReceived {
+		if events[i].Type == jobs.JobMessageReceived {
 			a.followKeys(events[i].Attrs.Mail)
 		}
 	}
@@ -132,7 +133,7 @@ func (a *Actor) followMail(events []entropy.JobEvent) {
 	for i := range events {
 		x.version++
 		x.note(&events[i], x.version)
-		if m := events[i].Attrs.Mail; events[i].Type == entropy.JobMessageReceived {
+		if m := events[i].Attrs.Mail; events[i].Type == jobs.JobMessageReceived {
 			oldest := a.forgottenBy(m.Number)
 			delete(x.keys, x.messages[oldest].key)
 			delete(x.messages, oldest)
@@ -160,9 +161,9 @@ func (a *Actor) loadMail(c *es.Context, message any) error {
 	switch m := message.(type) {
 	case FindReply:
 		first = min(first, m.Number)
-	case entropy.ReplyToMail:
+	case jobs.ReplyToMail:
 		first = min(first, m.Number)
-	case entropy.PutMail:
+	case jobs.PutMail:
 		if m.Key != "" {
 			err = a.indexKey(m.Key, m.KeySince)
 		}
@@ -183,10 +184,10 @@ func (a *Actor) extendMail(first uint64, since time.Time) error {
 			return err
 		}
 		for _, raw := range slices.Backward(events) {
-			if x.since = raw.TS; raw.Type != entropy.JobMessageReceived && raw.Type != entropy.JobMessageReplied {
+			if x.since = raw.TS; raw.Type != jobs.JobMessageReceived && raw.Type != jobs.JobMessageReplied {
 				continue
 			}
-			e, err := entropy.DecodeJobEvent(raw)
+			e, err := jobs.DecodeJobEvent(raw)
 			if err != nil {
 				return err
 			}
@@ -205,7 +206,7 @@ func (a *Actor) onMail(c *es.Context, message any) {
 		c.Reply(nil, err)
 		return
 	}
-	var cmd entropy.JobCommand
+	var cmd jobs.JobCommand
 	switch m := message.(type) {
 	case *FindMail:
 		c.Reply(a.findMail(m))
@@ -221,7 +222,7 @@ func (a *Actor) onMail(c *es.Context, message any) {
 		}
 		c.Reply(found, nil)
 		return
-	case entropy.PutMail:
+	case jobs.PutMail:
 		if number, known := a.mail.keys[m.Key]; known {
 			c.Reply(Repeated{number, a.mail.messages[number].version}, nil)
 			return
@@ -238,9 +239,9 @@ func (a *Actor) onMail(c *es.Context, message any) {
 		}
 		m.Floor = a.mailFloor()
 		cmd = m
-	case entropy.ReplyToMail:
+	case jobs.ReplyToMail:
 		cmd = a.enrichReply(m)
-	case entropy.FinishMail:
+	case jobs.FinishMail:
 		cmd = a.enrichDone(m)
 	case claims.Save:
 		cmd = a.enrichSave(m)
@@ -251,14 +252,14 @@ func (a *Actor) onMail(c *es.Context, message any) {
 
 // enrichReply marks a reply as redundant if its message was already answered, rejected or lost in a restore. The
 // sender of a lost message gets an error instead.
-func (a *Actor) enrichReply(m entropy.ReplyToMail) entropy.ReplyToMail {
+func (a *Actor) enrichReply(m jobs.ReplyToMail) jobs.ReplyToMail {
 	entry, number := a.mail.messages[m.Number], a.surviving(m.Number)
 	m.Number, m.Replied = number, number != m.Number || entry.rejected || entry.reply != 0 && m.Reject == ""
 	return m
 }
 
 // enrichDone fills in the total size of the messages that m marks as done.
-func (a *Actor) enrichDone(m entropy.FinishMail) entropy.FinishMail {
+func (a *Actor) enrichDone(m jobs.FinishMail) jobs.FinishMail {
 	box := a.job.Mail()
 	m.Through = a.surviving(m.Through)
 	for number := a.nextMail(box.Done); number <= min(m.Through, box.Last); number = a.nextMail(number) {

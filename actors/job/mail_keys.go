@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // maxFilterBytes bounds the memory of all keyFilters.
@@ -88,9 +89,9 @@ func (a *Actor) indexKey(key string, since time.Time) (err error) {
 }
 
 // followKeys adds a committed message to the job's filter. A filter that has missed a message is dropped.
-func (a *Actor) followKeys(m *entropy.MailAttrs) {
+func (a *Actor) followKeys(m *jobs.MailAttrs) {
 	if f := a.cfg.keys.take(a.id); f != nil && a.nextMail(f.last) == m.Number {
-		f.last, f.sums = m.Number, append(f.sums[max(0, len(f.sums)-entropy.MaxMailbox):], keySum(m.Key))
+		f.last, f.sums = m.Number, append(f.sums[max(0, len(f.sums)-jobs.MaxMailbox):], keySum(m.Key))
 		a.cfg.keys.put(a.id, f)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/internal/leases"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // joinWait is how long an ACK waits for the other members of its job before it has to be
@@ -18,7 +19,7 @@ const joinWait = 10 * time.Second
 type multiNodeState struct {
 	of         entropy.AssignmentID                   // the attempt that the other fields describe
 	heard      map[entropy.AssignmentID]time.Duration // each member's last renewal, by Config.Listening
-	gathering  entropy.Gathering
+	gathering  jobs.Gathering
 	downloaded int64      // the bytes that the first member without an ACK last reported
 	joining    []es.Reply // replies to ACKs, held until all members have ACKed
 }
@@ -32,7 +33,7 @@ func errJoining(id entropy.JobID) error {
 
 // onJoin handles the ACK of a multi-node job's member, and delays the reply until all members have ACKed. It
 // returns false if the ACK should be handled as an ordinary command.
-func (a *Actor) onJoin(c *es.Context, ack entropy.Ack) bool {
+func (a *Actor) onJoin(c *es.Context, ack jobs.Ack) bool {
 	if a.reload(c) != nil {
 		return false
 	}
@@ -50,9 +51,9 @@ func (a *Actor) onJoin(c *es.Context, ack entropy.Ack) bool {
 		c.After(joinWait, joinOver{reply})
 		return true
 	}
-	if slices.ContainsFunc(ack.Places, func(p entropy.MemberPlace) bool { return p.Restored != ack.Place.Restored }) {
-		back := entropy.GiveBack{AssignmentID: ack.AssignmentID, WorkerID: ack.WorkerID,
-			Cause: entropy.CauseTransient, Message: "its members restored different checkpoints"}
+	if slices.ContainsFunc(ack.Places, func(p jobs.MemberPlace) bool { return p.Restored != ack.Place.Restored }) {
+		back := jobs.GiveBack{AssignmentID: ack.AssignmentID, WorkerID: ack.WorkerID,
+			Cause: jobs.CauseTransient, Message: "its members restored different checkpoints"}
 		a.execute(c, step{cmd: back, then: func(_ *es.Context, _ *Outcome, err error) { a.answerJoining(nil, cmp.Or(err, errJoining(a.id))) }})
 		return true
 	}
@@ -68,7 +69,7 @@ func (a *Actor) answerJoining(out *Outcome, err error) {
 }
 
 // followMembers updates the members' state to match the job, and forwards a stop request to those still running.
-func (a *Actor) followMembers(c *es.Context, d *entropy.Decision) {
+func (a *Actor) followMembers(c *es.Context, d *jobs.Decision) {
 	s := &a.multiNode
 	members := a.job.Members()
 	if s.of != a.assignment {
@@ -86,7 +87,7 @@ func (a *Actor) followMembers(c *es.Context, d *entropy.Decision) {
 	}
 	for i := range members {
 		if m := &members[i]; d.Stop != "" && m.End == "" {
-			a.cfg.Fleet.Stop(m.WorkerID, entropy.StopDirective{AssignmentID: m.AssignmentID, Reason: d.Stop})
+			a.cfg.Fleet.Stop(m.WorkerID, jobs.StopDirective{AssignmentID: m.AssignmentID, Reason: d.Stop})
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/internal/claims"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // loadClaims builds a.claims from the job's events, unless it is cached. The table lists the children and delayed
@@ -22,7 +23,7 @@ func (a *Actor) loadClaims() error {
 			return err
 		}
 		for _, raw := range events {
-			e, err := entropy.DecodeJobEvent(raw)
+			e, err := jobs.DecodeJobEvent(raw)
 			if err != nil {
 				return err
 			}
@@ -80,13 +81,13 @@ func (a *Actor) onReplay(c *es.Context, m *claims.Replay) (claims.Replayed, erro
 }
 
 // enrichSave fills in the fields of a save that depend on the mail index and the claims.
-func (a *Actor) enrichSave(save claims.Save) entropy.SaveState {
+func (a *Actor) enrichSave(save claims.Save) jobs.SaveState {
 	m, box := save.SaveState, a.job.Mail()
 	m.Through = max(cmp.Or(a.surviving(m.Through), a.job.ActorRecord().Through), box.Done)
 	for a.mail.messages[a.nextMail(m.Through)].rejected { // a rejected message is never delivered, so it must not wake the actor
 		m.Through = a.nextMail(m.Through)
 	}
-	m.Done = entropy.FinishMail{AssignmentID: m.AssignmentID, Through: m.Through}
+	m.Done = jobs.FinishMail{AssignmentID: m.AssignmentID, Through: m.Through}
 	if m.WakeAfter == nil && m.Through > 0 { // do not mark the last message as done: the job may still reply to it
 		m.Done.Through--
 	}

@@ -3,15 +3,17 @@ package job
 import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // step is a command that is passing through the event-sourcing cycle: load, decide, append, apply, reply.
 type step struct {
-	cmd entropy.JobCommand
+	cmd jobs.JobCommand
 	// op is recorded even if nothing changes, so that a late duplicate is recognized and cannot take effect
 	// (J-5).
-	op *entropy.OperationRecord
+	op *core.OperationRecord
 	// then gets the outcome once it is durable, or an error.
 	then func(c *es.Context, out *Outcome, err error)
 
@@ -27,7 +29,7 @@ func (a *Actor) execute(c *es.Context, s step) {
 		return
 	}
 	if a.defersEnd(s.cmd) {
-		s.then(c, &Outcome{Job: a.job, Decision: entropy.Decision{Repeat: true}}, nil)
+		s.then(c, &Outcome{Job: a.job, Decision: jobs.Decision{Repeat: true}}, nil)
 		return
 	}
 	d, err := a.job.Decide(a.enrich(s.cmd), a.cfg.Now())
@@ -50,15 +52,15 @@ func (a *Actor) execute(c *es.Context, s step) {
 }
 
 // change builds the journal change for a step, and stores the job's new state in the outcome.
-func (a *Actor) change(s *step) (ch entropy.Change, err error) {
+func (a *Actor) change(s *step) (ch core.Change, err error) {
 	events := s.out.Decision.Events
 	if len(events) == 0 {
-		return entropy.Change{Entity: s.op.Entity, Expected: a.job.Version, Operation: s.op}, nil
+		return core.Change{Entity: s.op.Entity, Expected: a.job.Version, Operation: s.op}, nil
 	}
 	if s.out.Job, err = a.job.Next(events); err != nil {
 		panic(err) // Decide must never emit what Apply refuses
 	}
-	ch = entropy.Change{Entity: a.entity, Expected: a.job.Version, Before: a.job, State: s.out.Job, Operation: s.op, Events: make([]entropy.Event, len(events))}
+	ch = core.Change{Entity: a.entity, Expected: a.job.Version, Before: a.job, State: s.out.Job, Operation: s.op, Events: make([]entropy.Event, len(events))}
 	for i := range events {
 		if ch.Events[i], err = events[i].Envelope(); err != nil {
 			break

@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/internal/turnbox"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -38,7 +39,7 @@ type flushTurns struct{}
 
 // appender is a [Journal] that can append several changes atomically. Named actors need one.
 type appender interface {
-	Append(ctx context.Context, changes ...entropy.Change) (entropy.Position, error)
+	Append(ctx context.Context, changes ...core.Change) (entropy.Position, error)
 }
 
 // A group of changes is complete at either limit.
@@ -139,10 +140,10 @@ func (a *Actor) onFlush(c *es.Context) {
 
 // decideGroup moves requests from the queue to the group. The first of the returned changes has all events, and the others
 // hold further operation records.
-func (a *Actor) decideGroup() []entropy.Change {
+func (a *Actor) decideGroup() []core.Change {
 	t, now := a.turns, a.cfg.Now().UTC().Truncate(time.Millisecond)
 	slices.SortStableFunc(t.queue, func(x, y turnRequest) int { return x.rank() - y.rank() })
-	changes := []entropy.Change{{Entity: a.entity, Expected: a.job.Version, Before: a.job}}
+	changes := []core.Change{{Entity: a.entity, Expected: a.job.Version, Before: a.job}}
 	for size := 0; len(t.queue) > 0 && len(changes[0].Events) < groupEvents && size < groupBytes; {
 		r := t.queue[0]
 		if len(t.group) > 0 && (r.alone || t.group[0].alone) {
@@ -161,7 +162,7 @@ func (a *Actor) decideGroup() []entropy.Change {
 		if op := r.decision.Operation; changes[0].Operation == nil {
 			changes[0].Operation = op
 		} else if op != nil {
-			changes = append(changes, entropy.Change{Entity: a.entity, Operation: op})
+			changes = append(changes, core.Change{Entity: a.entity, Operation: op})
 		}
 	}
 	changes[0].State = t.box.Job()
@@ -226,14 +227,14 @@ func (a *Actor) onFlushed(c *es.Context, err error) {
 	}
 }
 
-func (a *Actor) answerCommits(events []entropy.JobEvent) {
+func (a *Actor) answerCommits(events []jobs.JobEvent) {
 	if len(events) > 0 && events[0].Type == jobs.JobTurnsCommitted {
 		a.answerWaiters(events[0].Attrs.Mail)
 	}
 }
 
 // answerWaiters ends the waits for messages that have left the mailbox. The commit may be nil.
-func (a *Actor) answerWaiters(commit *entropy.MailAttrs) {
+func (a *Actor) answerWaiters(commit *jobs.MailAttrs) {
 	a.turns.waiters = slices.DeleteFunc(a.turns.waiters, func(w replyWaiter) bool {
 		if w.number > a.job.Mail().Done {
 			return false

@@ -13,15 +13,17 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/rule"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
 // Ledger is the subset of the ledger that a [Reflex] uses.
 type Ledger interface {
-	Events(ctx context.Context, f entropy.LedgerFilter) (entropy.LedgerPage, error)
+	Events(ctx context.Context, f entropy.LedgerFilter) (analysis.LedgerPage, error)
 	// Record stores observations in one transaction, deduplicated by event ID.
-	Record(ctx context.Context, at time.Time, obs []entropy.Observation, dead []entropy.DeadItem) (known []bool, ids []int64, err error)
+	Record(ctx context.Context, at time.Time, obs []analysis.Observation, dead []analysis.DeadItem) (known []bool, ids []int64, err error)
 }
 
 // Config configures a [Reflex]. Ledger and Ask are required.
@@ -57,7 +59,7 @@ const (
 var maxReplayRows = 1_000_000
 
 // Principal is the identity under which rules request actions.
-var Principal = entropy.Principal{Role: entropy.RoleProducer, Name: Name}
+var Principal = core.Principal{Role: core.RoleProducer, Name: Name}
 
 // Reflex applies rules to a ledger.
 type Reflex struct {
@@ -198,7 +200,7 @@ func (r *Reflex) each(ctx context.Context, q entropy.LedgerFilter, f func(uint64
 func Types() []string { return append(rule.Facts(), rule.Findings()...) }
 
 // Handle processes the next rows. After an error it is safe to pass the same rows again.
-func (r *Reflex) Handle(ctx context.Context, rows []entropy.LedgerEntry) error {
+func (r *Reflex) Handle(ctx context.Context, rows []analysis.LedgerEntry) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.ready {
@@ -283,7 +285,7 @@ func (r *Reflex) perform(ctx context.Context) error {
 			return err
 		}
 		if o.Ask != nil {
-			refused, err := r.ask(entropy.WithPrincipal(ctx, Principal), o.Ask)
+			refused, err := r.ask(core.WithPrincipal(ctx, Principal), o.Ask)
 			if err != nil && refused == nil {
 				return err
 			}
@@ -302,7 +304,7 @@ func (r *Reflex) record(ctx context.Context, ev *entropy.Event) error {
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", ev.Type, err)
 	}
-	_, _, err = r.cfg.Ledger.Record(ctx, r.cfg.Now(), []entropy.Observation{{Event: *ev, Body: body, Origin: Name}}, nil)
+	_, _, err = r.cfg.Ledger.Record(ctx, r.cfg.Now(), []analysis.Observation{{Event: *ev, Body: body, Origin: Name}}, nil)
 	return err
 }
 

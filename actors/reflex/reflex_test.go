@@ -15,17 +15,19 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // book is a ledger in memory.
 type book struct {
 	mu   sync.Mutex
-	rows []entropy.LedgerEntry
+	rows []analysis.LedgerEntry
 	ids  map[string]bool
 	fail error
 }
 
-func (b *book) Record(_ context.Context, at time.Time, obs []entropy.Observation, _ []entropy.DeadItem) (known []bool, _ []int64, _ error) {
+func (b *book) Record(_ context.Context, at time.Time, obs []analysis.Observation, _ []analysis.DeadItem) (known []bool, _ []int64, _ error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.fail != nil {
@@ -35,16 +37,16 @@ func (b *book) Record(_ context.Context, at time.Time, obs []entropy.Observation
 		known = append(known, b.ids[o.Event.ID])
 		if !b.ids[o.Event.ID] {
 			b.ids[o.Event.ID] = true
-			b.rows = append(b.rows, entropy.LedgerEntry{Row: uint64(len(b.rows) + 1), ReceivedAt: at, Origin: o.Origin, Event: o.Body})
+			b.rows = append(b.rows, analysis.LedgerEntry{Row: uint64(len(b.rows) + 1), ReceivedAt: at, Origin: o.Origin, Event: o.Body})
 		}
 	}
 	return known, nil, nil
 }
 
-func (b *book) Events(_ context.Context, f entropy.LedgerFilter) (entropy.LedgerPage, error) {
+func (b *book) Events(_ context.Context, f entropy.LedgerFilter) (analysis.LedgerPage, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	page := entropy.LedgerPage{Next: f.After}
+	page := analysis.LedgerPage{Next: f.After}
 	for _, r := range b.rows {
 		var e entropy.Event
 		if err := json.Unmarshal(r.Event, &e); err != nil {
@@ -63,7 +65,7 @@ func (b *book) deviate(t *testing.T, id, entity string, at time.Time) {
 	attrs, _ := json.Marshal(map[string]any{"step": "s", "channel": "late", "bits": 20, "at": at})
 	e := entropy.Event{ID: id, TS: at, Type: "entropy.deviation", EntityID: entity, CorrelationID: "c-" + id, Source: entropy.Source{System: "entropy"}, Attrs: attrs}
 	body, _ := json.Marshal(&e)
-	if _, _, err := b.Record(t.Context(), at, []entropy.Observation{{Event: e, Body: body}}, nil); err != nil {
+	if _, _, err := b.Record(t.Context(), at, []analysis.Observation{{Event: e, Body: body}}, nil); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -97,7 +99,7 @@ func (o *office) ask(ctx context.Context, r entropy.ActionRequest) (entropy.Acti
 	if err := json.Unmarshal(r.Envelope, &e); err != nil {
 		return entropy.ActionResult{}, err
 	}
-	o.asked, o.by = append(o.asked, e), append(o.by, entropy.PrincipalFrom(ctx).String())
+	o.asked, o.by = append(o.asked, e), append(o.by, core.PrincipalFrom(ctx).String())
 	return entropy.ActionResult{}, nil
 }
 
@@ -189,8 +191,8 @@ func TestTroubles(t *testing.T) {
 	if err := r.Handle(t.Context(), o.book.rows[len(o.book.rows)-1:]); err != nil {
 		t.Fatal(err)
 	}
-	all, err := r.Suggestions(t.Context(), entropy.SuggestionFilter{State: entropy.SuggestionRefused})
-	if err != nil || len(all) != 1 || all[0].Message != "the policy denies c" || !slices.Contains(o.book.types(), entropy.SuggestionRefusedType) {
+	all, err := r.Suggestions(t.Context(), entropy.SuggestionFilter{State: analysis.SuggestionRefused})
+	if err != nil || len(all) != 1 || all[0].Message != "the policy denies c" || !slices.Contains(o.book.types(), analysis.SuggestionRefusedType) {
 		t.Errorf("%+v %v", all, err)
 	}
 }
@@ -249,7 +251,7 @@ func TestTimePasses(t *testing.T) {
 		after(11*time.Minute, 2) // more rows may still arrive
 		r.Reached(2)
 		after(2*time.Second, 5) // two suggestions, and the storm that the second one made
-		if len(o.asked) != 1 || !slices.Contains(o.book.types(), entropy.RuleStormType) {
+		if len(o.asked) != 1 || !slices.Contains(o.book.types(), analysis.RuleStormType) {
 			t.Errorf("%d asked for, %q", len(o.asked), o.book.types())
 		}
 		after(6*time.Minute, 6) // the storm ends
@@ -262,7 +264,7 @@ func TestTimePasses(t *testing.T) {
 func TestReload(t *testing.T) {
 	o := newOffice(t, actAtOnce)
 	r := o.begin(t, 0)
-	report := func() entropy.RuleReport {
+	report := func() analysis.RuleReport {
 		t.Helper()
 		r.reload(t.Context())
 		rep, err := r.Rules(t.Context())
@@ -314,13 +316,13 @@ func TestAnswers(t *testing.T) {
 	if err := r.Handle(t.Context(), o.book.rows); err != nil || len(o.asked) != 0 {
 		t.Fatal(err, o.asked)
 	}
-	me := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "me"})
+	me := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "me"})
 	all, _ := r.Suggestions(me, entropy.SuggestionFilter{})
 	for range 2 {
-		if s, err := r.AcceptSuggestion(me, all[0].ID); err != nil || s.State != entropy.SuggestionRequested || s.By != "admin:me" || len(o.asked) != 1 || o.by[0] != "admin:me" {
+		if s, err := r.AcceptSuggestion(me, all[0].ID); err != nil || s.State != analysis.SuggestionRequested || s.By != "admin:me" || len(o.asked) != 1 || o.by[0] != "admin:me" {
 			t.Fatal(s, err, o.by)
 		}
-		if s, err := r.DismissSuggestion(me, all[1].ID); err != nil || s.State != entropy.SuggestionDismissed {
+		if s, err := r.DismissSuggestion(me, all[1].ID); err != nil || s.State != analysis.SuggestionDismissed {
 			t.Fatal(s, err)
 		}
 	}
@@ -343,7 +345,7 @@ func TestAnswers(t *testing.T) {
 		t.Error(err)
 	}
 	again := o.begin(t, uint64(len(o.book.rows)))
-	if s, err := again.Suggestions(me, entropy.SuggestionFilter{State: entropy.SuggestionDismissed}); err != nil || len(s) != 1 || s[0].By != "admin:me" {
+	if s, err := again.Suggestions(me, entropy.SuggestionFilter{State: analysis.SuggestionDismissed}); err != nil || len(s) != 1 || s[0].By != "admin:me" {
 		t.Errorf("after a restart: %+v %v", s, err)
 	}
 }

@@ -6,9 +6,11 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/rule"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
-var _ entropy.RuleService = (*Reflex)(nil)
+var _ analysis.RuleService = (*Reflex)(nil)
 
 // checkReady returns an error while the engine is still reading the ledger. The caller holds the lock.
 func (r *Reflex) checkReady() error {
@@ -18,19 +20,19 @@ func (r *Reflex) checkReady() error {
 	return entropy.Errorf(entropy.CodeUnavailable, "the rule engine is still reading the ledger").WithHint("try again in a moment")
 }
 
-// Rules implements [entropy.RuleService].
-func (r *Reflex) Rules(context.Context) (entropy.RuleReport, error) {
+// Rules implements [analysis.RuleService].
+func (r *Reflex) Rules(context.Context) (analysis.RuleReport, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.checkReady(); err != nil {
-		return entropy.RuleReport{}, err
+		return analysis.RuleReport{}, err
 	}
 	rep := r.engine.Report(r.cfg.Now())
 	rep.File, rep.LoadedAt, rep.Problem, rep.CaughtUp = r.cfg.File, r.loaded, r.problem, r.caughtUp
 	return rep, nil
 }
 
-// Suggestions implements [entropy.RuleService].
+// Suggestions implements [analysis.RuleService].
 func (r *Reflex) Suggestions(_ context.Context, f entropy.SuggestionFilter) ([]entropy.Suggestion, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -38,7 +40,7 @@ func (r *Reflex) Suggestions(_ context.Context, f entropy.SuggestionFilter) ([]e
 		return nil, err
 	}
 	switch f.State {
-	case "", entropy.SuggestionOpen, entropy.SuggestionRequested, entropy.SuggestionDismissed, entropy.SuggestionExpired, entropy.SuggestionRefused:
+	case "", analysis.SuggestionOpen, analysis.SuggestionRequested, analysis.SuggestionDismissed, analysis.SuggestionExpired, analysis.SuggestionRefused:
 	default:
 		return nil, entropy.Errorf(entropy.CodeInvalid, "unknown suggestion state %.60q", f.State).
 			WithHint("the states are open, requested, dismissed, expired and refused")
@@ -49,14 +51,14 @@ func (r *Reflex) Suggestions(_ context.Context, f entropy.SuggestionFilter) ([]e
 	return r.engine.Suggestions(f, r.cfg.Now()), nil
 }
 
-// AcceptSuggestion implements [entropy.RuleService].
+// AcceptSuggestion implements [analysis.RuleService].
 func (r *Reflex) AcceptSuggestion(ctx context.Context, id string) (entropy.Suggestion, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.checkReady(); err != nil {
 		return entropy.Suggestion{}, err
 	}
-	_, orders, err := r.engine.Accept(id, entropy.PrincipalFrom(ctx).String(), r.cfg.Now())
+	_, orders, err := r.engine.Accept(id, core.PrincipalFrom(ctx).String(), r.cfg.Now())
 	if err != nil {
 		return entropy.Suggestion{}, err
 	}
@@ -80,14 +82,14 @@ func (r *Reflex) AcceptSuggestion(ctx context.Context, id string) (entropy.Sugge
 	return s, nil
 }
 
-// DismissSuggestion implements [entropy.RuleService].
+// DismissSuggestion implements [analysis.RuleService].
 func (r *Reflex) DismissSuggestion(ctx context.Context, id string) (entropy.Suggestion, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.checkReady(); err != nil {
 		return entropy.Suggestion{}, err
 	}
-	_, orders, err := r.engine.Dismiss(id, entropy.PrincipalFrom(ctx).String(), r.cfg.Now())
+	_, orders, err := r.engine.Dismiss(id, core.PrincipalFrom(ctx).String(), r.cfg.Now())
 	if err != nil {
 		return entropy.Suggestion{}, err
 	}
@@ -98,14 +100,14 @@ func (r *Reflex) DismissSuggestion(ctx context.Context, id string) (entropy.Sugg
 	return s, nil
 }
 
-// ResetRule implements [entropy.RuleService].
+// ResetRule implements [analysis.RuleService].
 func (r *Reflex) ResetRule(ctx context.Context, name string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.checkReady(); err != nil {
 		return err
 	}
-	by := entropy.PrincipalFrom(ctx).String()
+	by := core.PrincipalFrom(ctx).String()
 	orders, err := r.engine.Reset(name, by, r.cfg.Now())
 	if err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
@@ -23,16 +24,16 @@ type offers struct {
 	until time.Time // reading the queue fails until this time
 }
 
-func (o *offers) Offer(id entropy.JobID, lease entropy.Assign, claim uint64, _ es.Ref) {
+func (o *offers) Offer(id entropy.JobID, lease jobs.Assign, claim uint64, _ es.Ref) {
 	if o.crash {
 		o.crash = false
 		panic("told to")
 	}
 	o.made = append(o.made, Answer{Claim: claim, ID: id, Job: &entropy.Job{ID: id, State: entropy.Assigned, Version: 2,
-		Lease: &entropy.Lease{AssignmentID: lease.AssignmentID, WorkerID: lease.WorkerID}}})
+		Lease: &jobs.Lease{AssignmentID: lease.AssignmentID, WorkerID: lease.WorkerID}}})
 }
 
-func (o *offers) Preempt(entropy.JobID, entropy.Preempt) {}
+func (o *offers) Preempt(entropy.JobID, jobs.Preempt) {}
 
 func (o *offers) Look(_ context.Context, id entropy.JobID) (*entropy.Job, error) {
 	return ready(string(id)), nil
@@ -44,9 +45,9 @@ func ready(id string) *entropy.Job {
 }
 
 func (o *offers) snapshot() (Snapshot, error) {
-	var workers []*entropy.Worker
+	var workers []*jobs.Worker
 	for _, id := range []entropy.WorkerID{"w1", "w2"} {
-		workers = append(workers, &entropy.Worker{ID: id, State: entropy.WorkerAlive, Slots: 4})
+		workers = append(workers, &jobs.Worker{ID: id, State: jobs.WorkerAlive, Slots: 4})
 	}
 	return Snapshot{Policy: new(entropy.Policy), Workers: workers, Each: func(f func(*entropy.Job)) error {
 		if time.Now().Before(o.until) {
@@ -133,7 +134,7 @@ func TestUnansweredOfferAhead(t *testing.T) {
 			t.Errorf("claim: %v, %v", v, err)
 			return
 		}
-		ack := entropy.AckRequest{Items: []entropy.Held{{JobID: "a", AssignmentID: v.(*Granted).Ahead[0].Assignment}}}
+		ack := jobs.AckRequest{Items: []entropy.Held{{JobID: "a", AssignmentID: v.(*Granted).Ahead[0].Assignment}}}
 		ref.Ask(ctx, &Confirm{Worker: "w1", AckRequest: ack})
 		<-time.After(2 * answerTimeout)
 		if n, err := ref.Ask(ctx, Depth{}).Await(ctx); err != nil || n != 1 || len(o.made) != 1 {

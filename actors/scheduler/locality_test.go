@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func TestAWorkerThatHasTheDataIsPreferred(t *testing.T) {
@@ -18,7 +19,7 @@ func TestAWorkerThatHasTheDataIsPreferred(t *testing.T) {
 	}
 	for hash, want := range map[string]entropy.WorkerID{"same": "w2", "other": "w1"} {
 		earlier := reading("earlier", "same")
-		earlier.State, earlier.Lease = entropy.Running, &entropy.Lease{AssignmentID: "a", WorkerID: "w2"}
+		earlier.State, earlier.Lease = entropy.Running, &jobs.Lease{AssignmentID: "a", WorkerID: "w2"}
 		o := &offers{load: []*entropy.Job{earlier}}
 		inScheduler(t, o, func(ref es.Ref) {
 			for _, w := range []entropy.WorkerID{"w1", "w2"} { // w1 has waited longer

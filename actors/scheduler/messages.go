@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 )
 
@@ -15,9 +16,9 @@ import (
 // on another goroutine.
 type Jobs interface {
 	// Offer offers a job a lease. The answer comes as an [Answer].
-	Offer(id entropy.JobID, lease entropy.Assign, claim uint64, replyTo es.Ref)
+	Offer(id entropy.JobID, lease jobs.Assign, claim uint64, replyTo es.Ref)
 	// Preempt asks a job to release its resources. There is no reply; the outcome arrives as a state change.
-	Preempt(id entropy.JobID, cmd entropy.Preempt)
+	Preempt(id entropy.JobID, cmd jobs.Preempt)
 	// Look reads a job from the journal.
 	Look(ctx context.Context, id entropy.JobID) (*entropy.Job, error)
 }
@@ -25,7 +26,7 @@ type Jobs interface {
 // Snapshot is the scheduler's initial state.
 type Snapshot struct {
 	Policy  *entropy.Policy
-	Workers []*entropy.Worker
+	Workers []*jobs.Worker
 	// GPUTime is the GPU time that each tenant's finished leases have used this week.
 	GPUTime map[string]time.Duration
 	// Lenders are the actor jobs that have unfinished descendants, and therefore lend their slots.
@@ -42,7 +43,7 @@ type Config struct {
 	LeaseTTL time.Duration
 	Now      func() time.Time
 	Logger   *slog.Logger
-	// Recall asks a worker to give back the jobs that it has queued locally but not started; see [entropy.Grant]. It
+	// Recall asks a worker to give back the jobs that it has queued locally but not started; see [jobs.Grant]. It
 	// must not block. If it is nil, workers get no jobs to queue.
 	Recall func(entropy.WorkerID)
 	// Brakes returns the current brakes. A brake keeps a kind of job off a worker on which that kind keeps failing. The
@@ -55,7 +56,7 @@ type Config struct {
 // reports.
 type Commit struct {
 	Jobs    []*entropy.Job
-	Workers []*entropy.Worker
+	Workers []*jobs.Worker
 	Policy  *entropy.Policy // nil if unchanged
 	Loans   []Loan
 }
@@ -121,7 +122,7 @@ type Claim struct {
 	Seq         uint64
 	Want        int
 	Ahead       int  // number of additional jobs that the worker wants to prefetch
-	Grants      bool // the worker can queue jobs locally; see entropy.Grant
+	Grants      bool // the worker can queue jobs locally; see jobs.Grant
 	Wait        time.Duration
 	Idle        bool // the worker may not get jobs, so the request only waits out its time
 }
@@ -136,7 +137,7 @@ type Granted struct {
 // ended. The reply only means that the offers were sent; ask the job actors for the outcome.
 type Confirm struct {
 	Worker entropy.WorkerID
-	entropy.AckRequest
+	jobs.AckRequest
 }
 
 // Unsuited reports that one of the jobs chosen for a worker to prefetch cannot be prefetched after all.
@@ -149,10 +150,10 @@ type Withdraw struct{ Worker entropy.WorkerID }
 // the queue could not be loaded.
 type Depth struct{}
 
-// Waits asks why jobs are queued; the answer is a []entropy.Waiting.
+// Waits asks why jobs are queued; the answer is a []jobs.Waiting.
 type Waits struct{}
 
-// Uses asks for each tenant's resource usage. The reply is a map[string]entropy.TenantUse.
+// Uses asks for each tenant's resource usage. The reply is a map[string]service.TenantUse.
 type Uses struct{}
 
 // Explain asks what keeps a queued job from running; the answer is an [*Explained].
@@ -160,7 +161,7 @@ type Explain struct{ ID entropy.JobID }
 
 // Explained is the answer to [Explain].
 type Explained struct {
-	Hurdles []entropy.Hurdle
+	Hurdles []jobs.Hurdle
 	Never   bool // no worker in the current fleet could ever run the job
 }
 

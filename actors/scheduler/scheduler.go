@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/dirwait"
 	"github.com/entropy-fabric/entropy/actors/internal/shortage"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // claim is a worker's request for jobs that has not been answered yet.
@@ -168,11 +169,11 @@ func (a *Actor) onRound(c *es.Context) {
 	a.plan.Note(now)
 	for _, p := range a.plan.Preemptions(now) {
 		a.cfg.Logger.Info("a job is asked to make room", "job", p.Job, "worker", p.Worker, "for", p.For)
-		a.cfg.Jobs.Preempt(p.Job, entropy.Preempt{AssignmentID: p.Assignment, Message: "to make room for job " + string(p.For)})
+		a.cfg.Jobs.Preempt(p.Job, jobs.Preempt{AssignmentID: p.Assignment, Message: "to make room for job " + string(p.For)})
 	}
 	for _, p := range a.plan.Growths(now) {
 		a.cfg.Logger.Info("a job goes on with more hosts", "job", p.Job)
-		a.cfg.Jobs.Preempt(p.Job, entropy.Preempt{AssignmentID: p.Assignment, Message: "to continue on more hosts", Grow: true})
+		a.cfg.Jobs.Preempt(p.Job, jobs.Preempt{AssignmentID: p.Assignment, Message: "to continue on more hosts", Grow: true})
 	}
 	a.match(c)
 }
@@ -212,7 +213,7 @@ func (a *Actor) onConfirm(c *es.Context, m *Confirm) {
 	for _, h := range m.Items {
 		if x, ok := a.plan.Confirm(m.Worker, h, now); ok {
 			a.unanswered[x.ID] = 0
-			a.cfg.Jobs.Offer(x.ID, entropy.Assign{AssignmentID: h.AssignmentID, WorkerID: m.Worker, Incarnation: m.Incarnation,
+			a.cfg.Jobs.Offer(x.ID, jobs.Assign{AssignmentID: h.AssignmentID, WorkerID: m.Worker, Incarnation: m.Incarnation,
 				TTL: a.cfg.LeaseTTL, Resources: x.Resources, Waited: x.Waited, Acked: true, Edits: x.Edits}, a.noClaim, c.Self())
 		}
 	}
@@ -267,7 +268,7 @@ func (a *Actor) offer(c *es.Context, cl *claim) bool {
 func (a *Actor) send(c *es.Context, cl *claim, chosen []planner.Choice) {
 	for _, x := range chosen {
 		cl.offered[x.ID], cl.rank[x.ID] = true, len(cl.rank)
-		a.cfg.Jobs.Offer(x.ID, entropy.Assign{AssignmentID: newAssignment(), WorkerID: cl.Worker, Incarnation: cl.Incarnation,
+		a.cfg.Jobs.Offer(x.ID, jobs.Assign{AssignmentID: newAssignment(), WorkerID: cl.Worker, Incarnation: cl.Incarnation,
 			ClaimSeq: cl.Seq, TTL: a.cfg.LeaseTTL, Resources: x.Resources, GPUs: x.GPUs, Waited: x.Waited, Grant: x.Grant, Edits: x.Edits}, cl.number, c.Self())
 	}
 }

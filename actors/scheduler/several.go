@@ -6,6 +6,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // offerMultiNode places multi-node jobs on the waiting claims. One offer covers all members, so a job takes all its
@@ -19,11 +20,11 @@ func (a *Actor) offerMultiNode(c *es.Context) {
 		}
 		a.last++
 		id := entropy.AssignmentID(entropy.NewID())
-		members := make([]entropy.JobMember, len(x.Places))
+		members := make([]jobs.JobMember, len(x.Places))
 		var numbers []uint64
 		for i, p := range x.Places {
 			cl := claims[p.Worker]
-			members[i] = entropy.JobMember{AssignmentID: entropy.MemberAssignment(id, i), WorkerID: p.Worker, Incarnation: cl.Incarnation, ClaimSeq: cl.Seq,
+			members[i] = jobs.JobMember{AssignmentID: jobs.MemberAssignment(id, i), WorkerID: p.Worker, Incarnation: cl.Incarnation, ClaimSeq: cl.Seq,
 				Resources: p.Resources, GPUs: p.GPUs}
 			if !cl.offered[x.ID] {
 				cl.offered[x.ID], cl.rank[x.ID] = true, len(cl.rank)
@@ -33,7 +34,7 @@ func (a *Actor) offerMultiNode(c *es.Context) {
 		a.joint[a.last] = numbers
 		a.waiting = slices.DeleteFunc(a.waiting, func(cl *claim) bool { return cl.offered[x.ID] })
 		first := &members[0]
-		a.cfg.Jobs.Offer(x.ID, entropy.Assign{AssignmentID: id, WorkerID: first.WorkerID, Incarnation: first.Incarnation, ClaimSeq: first.ClaimSeq,
+		a.cfg.Jobs.Offer(x.ID, jobs.Assign{AssignmentID: id, WorkerID: first.WorkerID, Incarnation: first.Incarnation, ClaimSeq: first.ClaimSeq,
 			TTL: a.cfg.LeaseTTL, Resources: first.Resources, GPUs: first.GPUs, Members: members, Waited: x.Waited, Edits: x.Edits}, a.last, c.Self())
 	}
 }
@@ -44,7 +45,7 @@ func (a *Actor) ready() (ready []planner.Ready, claims map[entropy.WorkerID]*cla
 	for _, cl := range a.waiting {
 		if claims[cl.Worker] == nil && cl.reply.Waiting() {
 			claims[cl.Worker] = cl
-			ready = append(ready, planner.Ready{Worker: cl.Worker, Want: entropy.MaxMembers}) // ignore cl.Want: more slots may be free by now
+			ready = append(ready, planner.Ready{Worker: cl.Worker, Want: jobs.MaxMembers}) // ignore cl.Want: more slots may be free by now
 		}
 	}
 	return ready, claims

@@ -16,7 +16,7 @@ func TestPlannersAgreeOnActorSlots(t *testing.T) {
 	for name, create := range map[string]func(time.Time) Planner{"reference": NewReference, "fabric": NewFabric} {
 		now := time.Unix(1e9, 0)
 		p := create(now)
-		p.SetWorker(&entropy.Worker{ID: "w", State: entropy.WorkerAlive, Slots: 1, Labels: map[string]string{entropy.LabelActors: "yes", actorslots.Label: "1"}})
+		p.SetWorker(&jobs.Worker{ID: "w", State: jobs.WorkerAlive, Slots: 1, Labels: map[string]string{jobs.LabelActors: "yes", actorslots.Label: "1"}})
 		var started []entropy.JobID
 		for i, named := range []*jobs.ActorName{nil, nil, {Kind: "k", Name: "a"}, {Kind: "k", Name: "b"}} {
 			p.Sync(&entropy.Job{ID: entropy.JobID(fmt.Sprint(i)), Version: 1, State: entropy.Pending, EligibleAt: &now, Spec: entropy.JobSpec{Named: named}}, now)
@@ -25,7 +25,7 @@ func TestPlannersAgreeOnActorSlots(t *testing.T) {
 			}
 		}
 		p.Sync(&entropy.Job{ID: "2", Version: 2, State: entropy.Running, Spec: entropy.JobSpec{Named: &jobs.ActorName{Kind: "k", Name: "a"}},
-			Lease: &entropy.Lease{AssignmentID: "a", WorkerID: "w", GrantedAt: now}}, now)
+			Lease: &jobs.Lease{AssignmentID: "a", WorkerID: "w", GrantedAt: now}}, now)
 		now = now.Add(actorslots.StallTime)
 		p.Sync(&entropy.Job{ID: "4", Version: 1, State: entropy.Pending, EligibleAt: &now, Spec: entropy.JobSpec{Named: &jobs.ActorName{Kind: "other"}}}, now)
 		p.Reserve(now)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // agent simulates a worker's agent process, from one start to its exit.
@@ -21,9 +22,9 @@ type agent struct {
 	claimed  []entropy.AssignmentID // assignments neither started nor returned
 	joining  []entropy.Held         // claimed members of multi-node jobs, waiting for the other members
 
-	ahead    []entropy.Assignment // jobs prefetched before a slot is free
-	vacated  []entropy.Held       // finished runs whose slots have not yet gone to a prefetched job
-	runEnded bool                 // a run has ended since the last claim
+	ahead    []jobs.Assignment // jobs prefetched before a slot is free
+	vacated  []entropy.Held    // finished runs whose slots have not yet gone to a prefetched job
+	runEnded bool              // a run has ended since the last claim
 
 	claimSent time.Duration // when the newest claim was first sent
 }
@@ -86,7 +87,7 @@ func (a *agent) register() {
 }
 
 func (a *agent) tryRegister(nonce string) {
-	r := &entropy.Registration{Nonce: nonce, KeyHash: "key-" + string(a.wk.id), BootID: a.wk.bootID, SpoolID: a.wk.spoolID,
+	r := &jobs.Registration{Nonce: nonce, KeyHash: "key-" + string(a.wk.id), BootID: a.wk.bootID, SpoolID: a.wk.spoolID,
 		Hostname: a.wk.hostname, Origin: a.wk.origin, Slots: a.wk.slots, Labels: a.wk.labels, Resources: a.wk.resources, Inventory: a.wk.inventory()}
 	a.call(r, timeout, func(v any, err error, answered bool) {
 		switch {
@@ -95,17 +96,17 @@ func (a *agent) tryRegister(nonce string) {
 		case err != nil || !answered:
 			a.later(a.w.between(100*time.Millisecond, time.Second), func() { a.tryRegister(nonce) })
 		default:
-			a.registered(v.(*entropy.Registered))
+			a.registered(v.(*jobs.Registered))
 		}
 	})
 }
 
-func (a *agent) registered(r *entropy.Registered) {
+func (a *agent) registered(r *jobs.Registered) {
 	a.w.check.Promised("registration", a.w.check.Worker(r.WorkerID).Incarnation >= r.Incarnation)
 	a.inc = r.Incarnation
 	a.wk.recall(0)
 	for _, h := range r.Held {
-		if h.Verdict == entropy.VerdictStop {
+		if h.Verdict == jobs.VerdictStop {
 			a.wk.stop(h.AssignmentID, entropy.ReasonSuperseded)
 		}
 	}
@@ -117,13 +118,13 @@ func (a *agent) registered(r *entropy.Registered) {
 // beat sends a heartbeat now and another after every interval.
 func (a *agent) beat() {
 	a.beatSeq++
-	h := &entropy.Heartbeat{Incarnation: a.inc, Seq: a.beatSeq, Held: append(a.wk.inventory(), a.joining...)}
+	h := &jobs.Heartbeat{Incarnation: a.inc, Seq: a.beatSeq, Held: append(a.wk.inventory(), a.joining...)}
 	sent := a.w.now
 	a.call(h, a.w.shape.heartbeat, func(v any, err error, answered bool) {
 		if !answered || err != nil {
 			return
 		}
-		answer := v.(*entropy.HeartbeatReply)
+		answer := v.(*jobs.HeartbeatReply)
 		a.wk.recall(max(a.wk.recalled, answer.Directives.Recall))
 		stops := answer.Directives.Stop
 		for _, held := range h.Held {
@@ -153,11 +154,11 @@ func (a *agent) claim() {
 	}
 	a.claiming, a.runEnded, a.claimSent = true, false, a.w.now
 	a.claimSeq++
-	a.tryClaim(&entropy.ClaimRequest{Incarnation: a.inc, ClaimSeq: a.claimSeq, Want: want, Ahead: ahead, Grants: a.wk.acceptsGrants(),
+	a.tryClaim(&jobs.ClaimRequest{Incarnation: a.inc, ClaimSeq: a.claimSeq, Want: want, Ahead: ahead, Grants: a.wk.acceptsGrants(),
 		Wait: entropy.Duration(5 * time.Second)})
 }
 
-func (a *agent) tryClaim(r *entropy.ClaimRequest) {
+func (a *agent) tryClaim(r *jobs.ClaimRequest) {
 	a.call(r, r.Wait.D()+timeout, func(v any, err error, answered bool) {
 		if !answered {
 			a.tryClaim(r) // the same claim_seq returns the same assignments
@@ -165,13 +166,13 @@ func (a *agent) tryClaim(r *entropy.ClaimRequest) {
 		}
 		a.claiming = false
 		if err == nil {
-			for _, item := range a.wk.grants.Add(v.(*entropy.ClaimReply).Assignments, r.ClaimSeq, a.claimSent) {
+			for _, item := range a.wk.grants.Add(v.(*jobs.ClaimReply).Assignments, r.ClaimSeq, a.claimSent) {
 				if !item.Revoked {
 					a.take(&item)
 				}
 			}
 			a.wk.advance()
-			a.ahead = append(a.ahead, v.(*entropy.ClaimReply).Ahead...)
+			a.ahead = append(a.ahead, v.(*jobs.ClaimReply).Ahead...)
 		}
 		pause := time.Millisecond
 		if err != nil { // back off after a rejection
@@ -182,7 +183,7 @@ func (a *agent) tryClaim(r *entropy.ClaimRequest) {
 }
 
 // take accepts an assignment or refuses it.
-func (a *agent) take(item *entropy.Assignment) {
+func (a *agent) take(item *jobs.Assignment) {
 	a.w.check.Promised("the grant of "+string(item.AssignmentID), a.w.check.Assignment(item.JobID, item.AssignmentID) != nil)
 	a.claimed = append(a.claimed, item.AssignmentID)
 	switch {
@@ -208,24 +209,24 @@ func (a *agent) drop(id entropy.AssignmentID) {
 }
 
 // withdraw ends a member of a multi-node job that was told to stop before it started.
-func (a *agent) withdraw(d entropy.StopDirective) {
+func (a *agent) withdraw(d jobs.StopDirective) {
 	i := slices.IndexFunc(a.joining, func(h entropy.Held) bool { return h.AssignmentID == d.AssignmentID })
 	if i >= 0 {
 		r := &run{held: a.joining[i]}
 		a.drop(d.AssignmentID)
-		a.wk.end(r, entropy.Completion{Outcome: entropy.OutcomeStopped, Reason: d.Reason})
+		a.wk.end(r, jobs.Completion{Outcome: jobs.OutcomeStopped, Reason: d.Reason})
 	}
 }
 
 // ack accepts an assignment, which may start only after the reply. The lease counts from the first try, because the
 // control plane renews it on whichever try arrives first. For a member of a multi-node job, each try renews the lease,
 // since the other members may take a long time.
-func (a *agent) ack(item *entropy.Assignment, ended []entropy.Held, first time.Duration) {
+func (a *agent) ack(item *jobs.Assignment, ended []entropy.Held, first time.Duration) {
 	session, decided := a.session, false
-	r := &entropy.AckRequest{Incarnation: a.inc, Items: []entropy.Held{{JobID: item.JobID, AssignmentID: item.AssignmentID}}, Ended: ended}
+	r := &jobs.AckRequest{Incarnation: a.inc, Items: []entropy.Held{{JobID: item.JobID, AssignmentID: item.AssignmentID}}, Ended: ended}
 	if item.Members > 0 {
 		first = a.w.now
-		r.Items[0].Place = &entropy.MemberPlace{Address: string(a.wk.id), Port: 1 + item.Rank}
+		r.Items[0].Place = &jobs.MemberPlace{Address: string(a.wk.id), Port: 1 + item.Rank}
 	}
 	a.w.request(&a.wk.link, r, func(v any, err error) {
 		switch {
@@ -236,7 +237,7 @@ func (a *agent) ack(item *entropy.Assignment, ended []entropy.Held, first time.D
 			return
 		case err != nil && retryable(err):
 			return // leave it to the retry
-		case err == nil && v.(*entropy.ItemResult).Error == nil: // check every duplicate of the reply too
+		case err == nil && v.(*jobs.ItemResult).Error == nil: // check every duplicate of the reply too
 			acked := a.w.check.Assignment(item.JobID, item.AssignmentID)
 			a.w.check.Promised("the ACK of "+string(item.AssignmentID), acked != nil && acked.Lead().Acked)
 			// Ignore this reply if a duplicate of it was handled first.
@@ -257,9 +258,9 @@ func (a *agent) ack(item *entropy.Assignment, ended []entropy.Held, first time.D
 	})
 }
 
-func (a *agent) refuse(item *entropy.Assignment, transient bool) {
-	r := &entropy.RefuseRequest{Incarnation: a.inc,
-		Items: []entropy.Refusal{{JobID: item.JobID, AssignmentID: item.AssignmentID, Message: "policy", Transient: transient}}}
+func (a *agent) refuse(item *jobs.Assignment, transient bool) {
+	r := &jobs.RefuseRequest{Incarnation: a.inc,
+		Items: []jobs.Refusal{{JobID: item.JobID, AssignmentID: item.AssignmentID, Message: "policy", Transient: transient}}}
 	a.call(r, timeout, func(v any, err error, answered bool) {
 		if !answered || err != nil && retryable(err) {
 			a.later(100*time.Millisecond, func() { a.refuse(item, transient) })
@@ -290,15 +291,15 @@ func (a *agent) send(e *entry) {
 	if a.w.mutant(SpoolForgetsEarly) {
 		a.wk.forget(e)
 	}
-	r := &entropy.CompleteRequest{Incarnation: a.inc, Items: []entropy.Completion{e.completion}}
+	r := &jobs.CompleteRequest{Incarnation: a.inc, Items: []jobs.Completion{e.completion}}
 	a.call(r, timeout, func(v any, err error, answered bool) {
 		if answered && err == nil {
-			switch verdict := v.(*entropy.CompletionReply).Verdict; verdict {
-			case entropy.VerdictAccepted, entropy.VerdictSuperseded, entropy.VerdictRefused:
+			switch verdict := v.(*jobs.CompletionReply).Verdict; verdict {
+			case jobs.VerdictAccepted, jobs.VerdictSuperseded, jobs.VerdictRefused:
 				a.wk.forget(e)
 				a.w.check.Completed(a.wk.id, &e.completion, verdict)
 				return
-			case entropy.VerdictNotFound:
+			case jobs.VerdictNotFound:
 				a.w.fail(Durability, "the control plane knows nothing of %s", e.completion.AssignmentID)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // shorten changes the shape to many short jobs on few workers, so that a queue forms.
@@ -51,7 +52,7 @@ func (a *agent) fillVacatedSlots() {
 func (c *control) earmark(s *session, cl *openClaim) {
 	if p, ok := c.planner.(*planner.Planner); ok && cl.wantMore > 0 {
 		for _, m := range p.Earmark(s.id, cl.wantMore, c.newAssignment, c.now()) {
-			a, ok := c.jobs[m.ID].job.Preview(entropy.Assign{AssignmentID: m.Assignment, WorkerID: s.id, TTL: c.w.shape.ttl, Resources: m.Resources}, c.now())
+			a, ok := c.jobs[m.ID].job.Preview(jobs.Assign{AssignmentID: m.Assignment, WorkerID: s.id, TTL: c.w.shape.ttl, Resources: m.Resources}, c.now())
 			if !ok {
 				p.Unsuited(s.id, c.now())
 				cl.ahead = nil
@@ -66,7 +67,7 @@ func (c *control) earmark(s *session, cl *openClaim) {
 }
 
 // confirm handles the ACK of a prefetched job. It assigns and starts the job if the planner agrees.
-func (c *control) confirm(s *session, m *entropy.AckRequest, asked time.Duration) {
+func (c *control) confirm(s *session, m *jobs.AckRequest, asked time.Duration) {
 	p, ok := c.planner.(*planner.Planner)
 	if !ok {
 		return
@@ -82,8 +83,8 @@ func (c *control) confirm(s *session, m *entropy.AckRequest, asked time.Duration
 	c.w.check.picked(c, s.worker, []planner.Choice{ch})
 	a := c.jobs[ch.ID]
 	a.granting = true
-	cmd := entropy.Assign{AssignmentID: h.AssignmentID, WorkerID: s.id, Incarnation: m.Incarnation, TTL: c.w.shape.ttl, Resources: ch.Resources, Acked: true}
-	c.exec(string(s.id), ch.ID, cmd, func(_ entropy.Decision, err error) {
+	cmd := jobs.Assign{AssignmentID: h.AssignmentID, WorkerID: s.id, Incarnation: m.Incarnation, TTL: c.w.shape.ttl, Resources: ch.Resources, Acked: true}
+	c.exec(string(s.id), ch.ID, cmd, func(_ jobs.Decision, err error) {
 		if c.offered(a, err); err == nil {
 			c.w.tally[tally.StartedAhead]++
 			c.w.check.renewed(s.id, h, asked)

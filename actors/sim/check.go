@@ -5,6 +5,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/invariant"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // checker extends the shared invariant checker with observations that only the simulator has: the exact time of each
@@ -72,7 +74,7 @@ func (k *checker) timesOf(j *invariant.Job) *jobTimes {
 }
 
 // beforeJobEvent traces an event, records its time, and counts the hard-to-reach states that it shows.
-func (k *checker) beforeJobEvent(at invariant.Place, j *invariant.Job, e entropy.JobEvent) {
+func (k *checker) beforeJobEvent(at invariant.Place, j *invariant.Job, e jobs.JobEvent) {
 	w, a := k.w, &e.Attrs
 	if w.trace.on {
 		w.note("  %d %s v%d %s %s %s%s", at.Seq, at.Entity, at.Version, e.Type, a.AssignmentID, a.Counted, a.Cause)
@@ -91,22 +93,22 @@ func (k *checker) beforeJobEvent(at invariant.Place, j *invariant.Job, e entropy
 
 // starts checks the start of a run. A host that resumes from suspend cannot stop an expired run until a timer fires, so
 // it counts as suspended until then.
-func (k *checker) starts(wk *worker, a *entropy.Assignment, r *run) {
+func (k *checker) starts(wk *worker, a *jobs.Assignment, r *run) {
 	k.Started(&invariant.Run{Assignment: a, Worker: entropy.WorkerID(wk.link.Name), Over: func() bool { return r.over },
 		Suspended: func() bool { return k.w.now < wk.frozenUntil+2*firstTimer }}, wk.slots)
 }
 
 // granted checks that an acknowledged user request is in the journal.
-func (k *checker) granted(j *invariant.Job, cmd entropy.JobCommand) {
+func (k *checker) granted(j *invariant.Job, cmd jobs.JobCommand) {
 	what := "a wish about " + string(j.ID)
 	switch cmd.(type) {
-	case entropy.Cancel:
+	case jobs.Cancel:
 		k.Promised("the cancellation of "+string(j.ID), j.CancelAsked || j.Ended == entropy.JobCanceled)
 		k.Withdrawn(j)
-	case entropy.Hold:
+	case jobs.Hold:
 		k.Promised(what, j.Held || j.Ended != "")
 		k.Withdrawn(j)
-	case entropy.Unhold:
+	case jobs.Unhold:
 		k.Promised(what, !j.Held || j.Ended != "")
 	}
 }
@@ -116,7 +118,7 @@ func (k *checker) projected(entity string, h *head) {
 	switch kind, id := entropy.SplitEntity(entity); kind {
 	case entropy.KindJob:
 		k.sameJob("the record of "+entity, h.job, k.Job(entropy.JobID(id)).Fold)
-	case entropy.KindWorker:
+	case core.KindWorker:
 		fold := k.Worker(entropy.WorkerID(id)).Fold
 		if fold.Version != h.worker.Version || fold.State != h.worker.State || fold.Incarnation != h.worker.Incarnation {
 			k.w.fail(Determinism, "the record of %s is not the fold of its events", entity)
@@ -156,7 +158,7 @@ func (k *checker) recovered(c *control) {
 }
 
 // beat checks that heartbeats are applied in increasing order.
-func (k *checker) beat(s *session, h *entropy.Heartbeat) {
+func (k *checker) beat(s *session, h *jobs.Heartbeat) {
 	last, incarnation := k.beats[s.id], k.Worker(s.id).Incarnation
 	if last.of != s.c {
 		last = lastBeat{}

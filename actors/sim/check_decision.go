@@ -7,53 +7,55 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // decided checks a decision about a job before it is written.
-func (k *checker) decided(j *entropy.Job, cmd entropy.JobCommand, d *entropy.Decision) {
+func (k *checker) decided(j *entropy.Job, cmd jobs.JobCommand, d *jobs.Decision) {
 	m := k.timesOf(k.Job(j.ID))
 	switch x := cmd.(type) {
-	case entropy.EndLease:
+	case jobs.EndLease:
 		k.leaseEnds(j, &x)
-	case entropy.Complete:
+	case jobs.Complete:
 		k.completed(j, &x, d)
-	case entropy.GiveBack:
+	case jobs.GiveBack:
 		if x.NobodyLeft {
 			k.w.tally[RefusedByAll]++
 		}
-	case entropy.Wake:
+	case jobs.Wake:
 		k.woken(m, j, d)
 	}
 	first, last := &d.Events[0], &d.Events[len(d.Events)-1]
 	if l := j.Lease; l != nil && l.AssignmentID != first.Attrs.AssignmentID &&
-		(first.Type == entropy.JobReattached || first.Attrs.Late && first.Type != entropy.JobEvidence) {
+		(first.Type == jobs.JobReattached || first.Attrs.Late && first.Type != entropy.JobEvidence) {
 		k.w.tally[SuccessorRevoked]++
 	}
 	if at := last.Attrs.RetryAt; at != nil {
 		m.backoff, m.backoffFrom = at.Sub(last.TS), k.w.now
 	}
 	switch first.Type {
-	case entropy.JobEligible, entropy.JobSubmitted:
+	case jobs.JobEligible, entropy.JobSubmitted:
 		m.queuedFrom = k.w.now
-	case entropy.JobUnheld:
+	case jobs.JobUnheld:
 		if j.State == entropy.Pending { // in other states its queue time does not restart
 			m.queuedFrom = k.w.now
 		}
 	}
 }
 
-func (k *checker) completed(j *entropy.Job, m *entropy.Complete, d *entropy.Decision) {
+func (k *checker) completed(j *entropy.Job, m *jobs.Complete, d *jobs.Decision) {
 	t := k.w.tally
 	switch e := &d.Events[len(d.Events)-1]; {
-	case d.Verdict == entropy.VerdictSuperseded:
+	case d.Verdict == jobs.VerdictSuperseded:
 		t[StaleRefused]++
-	case e.Type == entropy.JobLateFailure || e.Type == entropy.JobFailed && e.Attrs.Late:
+	case e.Type == jobs.JobLateFailure || e.Type == entropy.JobFailed && e.Attrs.Late:
 		t[LateFailure]++
 	case e.Attrs.Late && e.Type != entropy.JobEvidence:
 		t[LateAccepted]++
-	case e.Type == entropy.JobPreempted:
+	case e.Type == jobs.JobPreempted:
 		t[PreemptedGone]++
-	case j.PreemptRequested && m.Outcome != entropy.OutcomeStopped:
+	case j.PreemptRequested && m.Outcome != jobs.OutcomeStopped:
 		t[PreemptBeaten]++
 	}
 	if m.Reason == entropy.ReasonContract {
@@ -63,7 +65,7 @@ func (k *checker) completed(j *entropy.Job, m *entropy.Complete, d *entropy.Deci
 
 // woken checks a timer's decision. A relative delay must have lasted its full length in true time, unless a restart
 // intervened. An absolute time must not fire just after the wall clock was stepped.
-func (k *checker) woken(m *jobTimes, j *entropy.Job, d *entropy.Decision) {
+func (k *checker) woken(m *jobTimes, j *entropy.Job, d *jobs.Decision) {
 	const tolerance = 10 * time.Millisecond
 	now := k.w.now
 	e := &d.Events[0]
@@ -74,12 +76,12 @@ func (k *checker) woken(m *jobTimes, j *entropy.Job, d *entropy.Decision) {
 		}
 	case j.State == entropy.Lost:
 		k.w.tally[NoRetryWaited]++
-	case e.Type == entropy.JobRequeued && m.backoffFrom >= k.startedAt && now-m.backoffFrom < m.backoff-tolerance:
+	case e.Type == jobs.JobRequeued && m.backoffFrom >= k.startedAt && now-m.backoffFrom < m.backoff-tolerance:
 		k.w.fail(Clocks, "%s is tried again after %s, its backoff is %s", j.ID, now-m.backoffFrom, m.backoff)
 	case e.Attrs.Reason == entropy.ReasonQueueTimeout && m.queuedFrom >= k.startedAt && now-m.queuedFrom < j.Spec.QueueTimeout.D()-tolerance:
 		k.w.fail(Clocks, "%s is given up after %s in the queue, its timeout is %s", j.ID, now-m.queuedFrom, j.Spec.QueueTimeout)
 	}
-	named := e.Type == entropy.JobEligible || e.Attrs.Reason == entropy.ReasonDeadline
+	named := e.Type == jobs.JobEligible || e.Attrs.Reason == entropy.ReasonDeadline
 	stepped := k.w.steppedAt
 	differs := k.w.wall().Sub(k.w.ctl.clock.at(now)).Abs() > drift // the step may have been undone before it was noticed
 	if named && stepped > k.startedAt && now-stepped < settleTime && differs {
@@ -101,9 +103,9 @@ func (k *checker) checkReassignAfter(j *entropy.Job) {
 
 // leaseEnds checks that an expired lease lasted its full TTL. Time in which the control plane was down or paused does
 // not count.
-func (k *checker) leaseEnds(j *entropy.Job, m *entropy.EndLease) {
+func (k *checker) leaseEnds(j *entropy.Job, m *jobs.EndLease) {
 	l := j.Lease
-	if m.Cause != entropy.CauseLeaseExpired || l == nil {
+	if m.Cause != jobs.CauseLeaseExpired || l == nil {
 		return
 	}
 	const tolerance = 10 * time.Millisecond
@@ -118,7 +120,7 @@ func (k *checker) leaseEnds(j *entropy.Job, m *entropy.EndLease) {
 
 // picked checks the planner's choices: no job overtakes an earlier one with the same requirements, and no job goes to
 // a draining or quarantined worker.
-func (k *checker) picked(c *control, w *entropy.Worker, chosen []planner.Choice) {
+func (k *checker) picked(c *control, w *jobs.Worker, chosen []planner.Choice) {
 	if len(chosen) == 0 {
 		return
 	}
@@ -152,7 +154,7 @@ func (k *checker) picked(c *control, w *entropy.Worker, chosen []planner.Choice)
 }
 
 // sameDemand reports whether two jobs have the same requirements for the purpose of scheduling order.
-func sameDemand(a, b *entropy.JobSpec, gates []entropy.Gate) bool {
+func sameDemand(a, b *entropy.JobSpec, gates []service.Gate) bool {
 	return a.Queue == b.Queue && a.Tenant == b.Tenant && (a.Priority == b.Priority || len(gates) == 0) && a.ConcurrencyKey == "" && b.ConcurrencyKey == "" &&
 		a.Handler == b.Handler && maps.Equal(a.Require, b.Require) && maps.Equal(a.Resources, b.Resources) && len(a.AnyOf)+len(b.AnyOf) == 0 &&
 		a.Nodes == nil && b.Nodes == nil

@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/invariant"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // bound returns the time allowed for progress once the faults have stopped: two leases, three heartbeats, and five
@@ -117,7 +118,7 @@ func claimable(rooms map[entropy.WorkerID]*room, j *entropy.Job, waited time.Dur
 // gated reports whether the policy reserves slots for jobs of a higher priority than j's. Such a job may wait while
 // slots are free, but must still finish before the simulation's deadline (LIV-3).
 func (k *checker) gated(j *entropy.Job) bool {
-	return slices.ContainsFunc(k.w.policy.Gates, func(g entropy.Gate) bool { return j.Spec.Priority < g.Priority })
+	return slices.ContainsFunc(k.w.policy.Gates, func(g service.Gate) bool { return j.Spec.Priority < g.Priority })
 }
 
 // alive reports whether an assignment is being executed, or its result waits in

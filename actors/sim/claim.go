@@ -2,6 +2,7 @@ package sim
 
 import (
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // openClaim holds a worker's newest request for jobs, and the reply to it.
@@ -9,18 +10,18 @@ type openClaim struct {
 	seq      uint64
 	want     int
 	wantMore int // number of jobs to prefetch; 0 once handled
-	ahead    []entropy.Assignment
+	ahead    []jobs.Assignment
 	granting int    // assignments being committed
 	grants   bool   // the worker accepts jobs that start without an ACK
-	recalled uint64 // see entropy.Directives.Recall
+	recalled uint64 // see jobs.Directives.Recall
 	done     bool
 	items    []entropy.Held // the assignments in the reply
-	granted  []entropy.Assignment
+	granted  []jobs.Assignment
 	waiters  []func(any, error)
 }
 
 // onClaim answers a claim when there is work, or when it times out.
-func (s *session) onClaim(m *entropy.ClaimRequest, reply func(any, error)) {
+func (s *session) onClaim(m *jobs.ClaimRequest, reply func(any, error)) {
 	cl := s.claim
 	switch err := s.check(m.Incarnation); {
 	case err != nil:
@@ -43,7 +44,7 @@ func (s *session) onClaim(m *entropy.ClaimRequest, reply func(any, error)) {
 
 // claimedBefore handles the first claim after a restart if it repeats, or predates, the last claim in the journal. It
 // reports whether it did.
-func (s *session) claimedBefore(m *entropy.ClaimRequest, reply func(any, error)) bool {
+func (s *session) claimedBefore(m *jobs.ClaimRequest, reply func(any, error)) bool {
 	set, ok := s.c.w.disk.claims[s.id]
 	if !ok || set.incarnation != m.Incarnation || m.ClaimSeq > set.seq {
 		return false
@@ -57,7 +58,7 @@ func (s *session) claimedBefore(m *entropy.ClaimRequest, reply func(any, error))
 	return true
 }
 
-func (s *session) openClaim(m *entropy.ClaimRequest, reply func(any, error)) {
+func (s *session) openClaim(m *jobs.ClaimRequest, reply func(any, error)) {
 	cl := &openClaim{seq: m.ClaimSeq, want: m.Want, wantMore: m.Ahead, grants: m.Grants, recalled: s.recalled(), waiters: []func(any, error){reply}}
 	s.dropClaim()
 	s.claim = cl
@@ -71,12 +72,12 @@ func (s *session) openClaim(m *entropy.ClaimRequest, reply func(any, error)) {
 
 // replay answers a repeated claim with the assignments of the first reply. Those that have ended since are marked as
 // revoked.
-func (s *session) replay(m *entropy.ClaimRequest, items []entropy.Held, reply func(any, error)) {
-	out := &entropy.ClaimReply{}
+func (s *session) replay(m *jobs.ClaimRequest, items []entropy.Held, reply func(any, error)) {
+	out := &jobs.ClaimReply{}
 	for _, h := range items {
 		a := s.c.jobs[h.JobID]
 		if !a.job.Holds(h.AssignmentID) {
-			out.Assignments = append(out.Assignments, entropy.Assignment{JobID: h.JobID, AssignmentID: h.AssignmentID, Revoked: true})
+			out.Assignments = append(out.Assignments, jobs.Assignment{JobID: h.JobID, AssignmentID: h.AssignmentID, Revoked: true})
 			continue
 		}
 		out.Assignments = append(out.Assignments, a.job.AssignmentOf(h.AssignmentID))
@@ -90,7 +91,7 @@ func (s *session) replay(m *entropy.ClaimRequest, items []entropy.Held, reply fu
 
 func (s *session) answer(cl *openClaim) {
 	cl.done = true
-	out := &entropy.ClaimReply{Assignments: cl.granted, Ahead: cl.ahead}
+	out := &jobs.ClaimReply{Assignments: cl.granted, Ahead: cl.ahead}
 	for _, a := range cl.granted {
 		cl.items = append(cl.items, entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID})
 	}
@@ -109,7 +110,7 @@ func (s *session) dropClaim() {
 	if cl := s.claim; cl != nil {
 		s.claim = nil
 		for _, reply := range cl.waiters {
-			reply(&entropy.ClaimReply{}, nil)
+			reply(&jobs.ClaimReply{}, nil)
 		}
 		cl.waiters = nil
 	}

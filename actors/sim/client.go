@@ -7,6 +7,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // client simulates users and operators: it submits jobs, modifies some, and manages workers and queues. It retries
@@ -33,8 +35,8 @@ func (cl *client) start(w *world) {
 				w.at(at+w.between(0, w.shape.horizon/2), f)
 			}
 		}
-		soon(w.shape.canceled, func() { cl.sendCommand(sub.ID, entropy.Cancel{Message: "by request"}, nil) })
-		soon(w.shape.reprioritized, func() { cl.sendCommand(sub.ID, entropy.Reprioritize{Priority: w.rng.IntN(9) - 4}, nil) })
+		soon(w.shape.canceled, func() { cl.sendCommand(sub.ID, jobs.Cancel{Message: "by request"}, nil) })
+		soon(w.shape.reprioritized, func() { cl.sendCommand(sub.ID, jobs.Reprioritize{Priority: w.rng.IntN(9) - 4}, nil) })
 		soon(w.shape.held, func() { cl.hold(sub.ID) })
 		soon(.1, func() { cl.impostor(sub) })
 	}
@@ -104,11 +106,11 @@ func (cl *client) impostor(sub entropy.Submission) {
 }
 
 // sendCommand retries a user command until it succeeds or the job has ended.
-func (cl *client) sendCommand(id entropy.JobID, cmd entropy.JobCommand, then func()) {
+func (cl *client) sendCommand(id entropy.JobID, cmd jobs.JobCommand, then func()) {
 	cl.tryCommand(id, cmd, cl.operation(&cmd), then)
 }
 
-func (cl *client) tryCommand(id entropy.JobID, cmd entropy.JobCommand, op string, then func()) {
+func (cl *client) tryCommand(id entropy.JobID, cmd jobs.JobCommand, op string, then func()) {
 	cl.call(&commandRequest{id, cmd, op}, func(v any, err error) {
 		j := cl.w.check.Job(id)
 		switch entropy.ErrorCode(err) {
@@ -128,19 +130,19 @@ func (cl *client) tryCommand(id entropy.JobID, cmd entropy.JobCommand, op string
 }
 
 // operation returns a new operation ID, and sets it in cmd if the command's events record one.
-func (cl *client) operation(cmd *entropy.JobCommand) string {
+func (cl *client) operation(cmd *jobs.JobCommand) string {
 	op := cl.w.name("op")
 	switch m := (*cmd).(type) {
-	case entropy.Cancel:
+	case jobs.Cancel:
 		m.Operation = op
 		*cmd = m
-	case entropy.Hold:
+	case jobs.Hold:
 		m.Operation = op
 		*cmd = m
-	case entropy.Unhold:
+	case jobs.Unhold:
 		m.Operation = op
 		*cmd = m
-	case entropy.Reprioritize:
+	case jobs.Reprioritize:
 		m.Operation = op
 		*cmd = m
 	}
@@ -149,9 +151,9 @@ func (cl *client) operation(cmd *entropy.JobCommand) string {
 
 // hold holds a job and unholds it later.
 func (cl *client) hold(id entropy.JobID) {
-	cl.sendCommand(id, entropy.Hold{Message: "wait"}, func() {
+	cl.sendCommand(id, jobs.Hold{Message: "wait"}, func() {
 		cl.open++
-		cl.w.after(cl.w.between(0, 10*time.Second), func() { cl.sendCommand(id, entropy.Unhold{}, nil) })
+		cl.w.after(cl.w.between(0, 10*time.Second), func() { cl.sendCommand(id, jobs.Unhold{}, nil) })
 	})
 }
 
@@ -159,11 +161,11 @@ func (cl *client) hold(id entropy.JobID) {
 func (cl *client) operate() {
 	w := cl.w
 	do := operateRequest{op: w.name("op"), worker: w.someWorker().id,
-		event: []string{"", entropy.WorkerDrained, entropy.WorkerWasQuarantined}[w.rng.IntN(3)], pause: true}
+		event: []string{"", jobs.WorkerDrained, jobs.WorkerWasQuarantined}[w.rng.IntN(3)], pause: true}
 	undo := do
 	undo.pause, undo.op = false, w.name("op")
 	if undo.event != "" {
-		undo.event = entropy.WorkerResumed
+		undo.event = jobs.WorkerResumed
 	}
 	cl.call(&do, func(any, error) {
 		w.after(w.between(0, 15*time.Second), func() { cl.call(&undo, func(any, error) { cl.open-- }) })
@@ -177,7 +179,7 @@ func (cl *client) patrol() {
 		if cl.w.check.Worker(wk.id).Fold.Quarantined {
 			cl.w.tally[ProbationFailed]++
 			cl.open++
-			cl.call(&operateRequest{op: cl.w.name("op"), worker: wk.id, event: entropy.WorkerResumed}, func(any, error) { cl.open-- })
+			cl.call(&operateRequest{op: cl.w.name("op"), worker: wk.id, event: jobs.WorkerResumed}, func(any, error) { cl.open-- })
 		}
 	}
 	cl.w.after(10*time.Second, cl.patrol)
@@ -200,7 +202,7 @@ func (w *world) pauseQueue(pause bool) {
 // drawPolicy returns a random scheduling policy.
 func (w *world) drawPolicy() entropy.Policy {
 	p := entropy.Policy{AgingStep: entropy.Duration(agingStep), MaxRetrying: w.shape.maxRetrying,
-		Queues: map[string]entropy.QueuePolicy{limitedQueue: {MaxRunning: w.shape.maxRunning}}}
+		Queues: map[string]service.QueuePolicy{limitedQueue: {MaxRunning: w.shape.maxRunning}}}
 	if w.shape.preempts {
 		urgent := 2
 		p.PreemptPriority = &urgent
@@ -209,10 +211,10 @@ func (w *world) drawPolicy() entropy.Policy {
 		p.ReserveAfter = entropy.Duration(w.between(time.Second, 10*time.Second))
 	}
 	if w.shape.gates && w.shape.workers >= 4 {
-		p.Gates = []entropy.Gate{{Slots: 1, Priority: 1}}
+		p.Gates = []service.Gate{{Slots: 1, Priority: 1}}
 	}
 	if w.shape.tenants > 1 {
-		p.Tenants = map[string]entropy.TenantPolicy{"t0": {MaxRunning: w.shape.maxRunning, MaxGPUs: 2 * entropy.Unit}, "t1": {Weight: 3}}
+		p.Tenants = map[string]service.TenantPolicy{"t0": {MaxRunning: w.shape.maxRunning, MaxGPUs: 2 * entropy.Unit}, "t1": {Weight: 3}}
 	}
 	return p
 }

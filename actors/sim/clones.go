@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // clonesEvery sets how often a simulation has cloned workers: one in this many does. Simulations of the mutants
@@ -80,17 +81,17 @@ func (wk *worker) copyDisk(kind int) *worker {
 	return c
 }
 
-func (wk *worker) host() entropy.WorkerHost {
-	return entropy.WorkerHost{Hostname: wk.hostname, BootID: wk.bootID, Origin: wk.origin}
+func (wk *worker) host() jobs.WorkerHost {
+	return jobs.WorkerHost{Hostname: wk.hostname, BootID: wk.bootID, Origin: wk.origin}
 }
 
 // admit decides whether a registration may take the worker's name.
-func (s *session) admit(r *entropy.Registration) error {
+func (s *session) admit(r *jobs.Registration) error {
 	if slices.Contains(s.worker.PastNonces, r.Nonce) {
 		return nil // Register refuses it
 	}
 	w := s.c.w
-	p := entropy.WorkerPresence{Met: s.met, Silence: s.c.listening() - s.heard, Heartbeat: w.shape.heartbeat, LeaseTTL: w.shape.ttl}
+	p := jobs.WorkerPresence{Met: s.met, Silence: s.c.listening() - s.heard, Heartbeat: w.shape.heartbeat, LeaseTTL: w.shape.ttl}
 	err := s.worker.Admit(r.Host(), p)
 	if w.mutant(CopyAdmitted) && entropy.ErrorCode(err) == entropy.CodeUnavailable {
 		err = nil
@@ -109,7 +110,7 @@ func (s *session) admit(r *entropy.Registration) error {
 }
 
 // cloneAt returns the clone that runs at a host, or nil for an original.
-func (w *world) cloneAt(h entropy.WorkerHost) *worker {
+func (w *world) cloneAt(h jobs.WorkerHost) *worker {
 	for _, c := range w.clones {
 		if c.host() == h {
 			return c

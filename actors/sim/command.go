@@ -3,6 +3,8 @@ package sim
 import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/invariant"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // The principals that issue commands.
@@ -12,10 +14,10 @@ const (
 )
 
 // outcome receives a command's result once it is durable.
-type outcome func(entropy.Decision, error)
+type outcome func(jobs.Decision, error)
 
 // exec runs a command on a job, after any commands already queued.
-func (c *control) exec(principal string, id entropy.JobID, cmd entropy.JobCommand, then outcome) {
+func (c *control) exec(principal string, id entropy.JobID, cmd jobs.JobCommand, then outcome) {
 	a := c.actor(id)
 	if a.busy {
 		a.queue = append(a.queue, func() { c.decide(a, principal, cmd, then) })
@@ -25,16 +27,16 @@ func (c *control) exec(principal string, id entropy.JobID, cmd entropy.JobComman
 }
 
 // decide processes one command as the real control plane does: decide, append, apply, and only then reply.
-func (c *control) decide(a *actor, principal string, cmd entropy.JobCommand, then outcome) {
-	if _, ends := cmd.(entropy.EndLease); ends && c.mayStart(a) { // the worker may still start this grant; the lease timer ends it later
-		then(entropy.Decision{Repeat: true}, nil)
+func (c *control) decide(a *actor, principal string, cmd jobs.JobCommand, then outcome) {
+	if _, ends := cmd.(jobs.EndLease); ends && c.mayStart(a) { // the worker may still start this grant; the lease timer ends it later
+		then(jobs.Decision{Repeat: true}, nil)
 		return
 	}
 	base, cmd := c.w.mutate(a.job, c.withFleetState(a.job, cmd))
 	now := c.now()
-	if _, ok := cmd.(entropy.Wake); ok {
+	if _, ok := cmd.(jobs.Wake); ok {
 		if wakesAtAbsoluteTime(a.job) && !c.settled() { // the wall clock was stepped after the timer fired
-			then(entropy.Decision{}, nil)
+			then(jobs.Decision{}, nil)
 			return
 		}
 		now = c.wakeTime(a)
@@ -55,7 +57,7 @@ func (c *control) decide(a *actor, principal string, cmd entropy.JobCommand, the
 	c.append(a, principal, next, &d, then)
 }
 
-func (c *control) append(a *actor, principal string, next *entropy.Job, d *entropy.Decision, then outcome) {
+func (c *control) append(a *actor, principal string, next *entropy.Job, d *jobs.Decision, then outcome) {
 	a.busy = true
 	early := c.w.mutant(ReplyBeforeCommit)
 	if early {
@@ -65,7 +67,7 @@ func (c *control) append(a *actor, principal string, next *entropy.Job, d *entro
 	if c.w.mutant(ApplyBeforeCommit) {
 		a.job = next
 	}
-	c.journal.append(&change{entity: entropy.Entity(entropy.KindJob, string(a.id)), principal: principal, jobEvents: d.Events, job: next, done: func() {
+	c.journal.append(&change{entity: core.Entity(entropy.KindJob, string(a.id)), principal: principal, jobEvents: d.Events, job: next, done: func() {
 		a.job, a.busy = next, false
 		c.committed(a, before)
 		c.follow(a, d)
@@ -80,7 +82,7 @@ func (c *control) append(a *actor, principal string, next *entropy.Job, d *entro
 			a.queue = nil
 		}
 		if !early {
-			then(entropy.Decision{}, err)
+			then(jobs.Decision{}, err)
 		}
 		c.drain(a)
 	}})
@@ -125,7 +127,7 @@ func (c *control) judge(a *actor, before *entropy.Job) {
 		return
 	}
 	good := j.State == entropy.Succeeded
-	if !good && attemptOf(j, l.AssignmentID).Counted != entropy.CountLoss {
+	if !good && attemptOf(j, l.AssignmentID).Counted != jobs.CountLoss {
 		return // not the worker's fault
 	}
 	s.exclusively(func(release func()) {

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // saveInterval is how often the control plane saves the workers' last-heard times.
@@ -84,7 +86,7 @@ func (c *control) recover() {
 	for _, entity := range c.w.disk.order {
 		h := c.w.disk.heads[entity]
 		switch kind, id := entropy.SplitEntity(entity); kind {
-		case entropy.KindWorker:
+		case core.KindWorker:
 			s := c.session(entropy.WorkerID(id))
 			s.worker = h.recoverWorker()
 			s.heard = c.heardBefore(s.id)
@@ -99,7 +101,7 @@ func (c *control) recover() {
 		if c.w.mutant(WakeForgotten) {
 			a.wakeAt = a.job.WakeAt()
 		}
-		c.follow(a, &entropy.Decision{})
+		c.follow(a, &jobs.Decision{})
 		c.watch(a)
 		if l := a.job.Lease; l != nil {
 			if a.renewedAt = c.heardBefore(l.WorkerID); a.job.Spec.Nodes != nil {
@@ -117,14 +119,14 @@ func (h *head) recoverJob() *entropy.Job {
 	if h.record == nil {
 		return h.job.Clone()
 	}
-	return must(entropy.DecodeJob(h.record, h.spec))
+	return must(jobs.DecodeJob(h.record, h.spec))
 }
 
-func (h *head) recoverWorker() *entropy.Worker {
+func (h *head) recoverWorker() *jobs.Worker {
 	if h.record == nil {
 		return h.worker.Clone()
 	}
-	return must(entropy.DecodeWorker(h.record))
+	return must(jobs.DecodeWorker(h.record))
 }
 
 // heardBefore returns the latest time, on the clock of c.listening, at which a worker may have made contact before the
@@ -238,9 +240,9 @@ func (c *control) session(id entropy.WorkerID) *session {
 }
 
 // withFleetState fills in the fields of a command that depend on the state of the fleet.
-func (c *control) withFleetState(j *entropy.Job, cmd entropy.JobCommand) entropy.JobCommand {
+func (c *control) withFleetState(j *entropy.Job, cmd jobs.JobCommand) jobs.JobCommand {
 	switch m := cmd.(type) {
-	case entropy.EndLease:
+	case jobs.EndLease:
 		m.Eligible = c.eligible(j)
 		m.NobodyLeft = j.Lease != nil && c.nobodyLeft(j, j.Lease.WorkerID)
 		m.Needed = j.Needed(c.known)
@@ -248,16 +250,16 @@ func (c *control) withFleetState(j *entropy.Job, cmd entropy.JobCommand) entropy
 			m.Silence = c.silence(w)
 		}
 		return m
-	case entropy.Wake:
+	case jobs.Wake:
 		if t := j.Awaited(); t != nil && !c.w.mutant(SilenceUnheard) {
 			m.Silence = c.silence(t.WorkerID)
 		}
 		return m
-	case entropy.Complete:
+	case jobs.Complete:
 		m.Eligible, m.NobodyLeft, m.Needed = c.eligible(j), c.nobodyLeft(j, m.WorkerID), j.Needed(c.known)
 		return m
-	case entropy.GiveBack:
-		m.NobodyLeft = m.Cause == entropy.CauseRefused && c.nobodyLeft(j, m.WorkerID)
+	case jobs.GiveBack:
+		m.NobodyLeft = m.Cause == jobs.CauseRefused && c.nobodyLeft(j, m.WorkerID)
 		return m
 	}
 	return cmd
@@ -289,7 +291,7 @@ func (c *control) nobodyLeft(j *entropy.Job, also entropy.WorkerID) bool {
 }
 
 // known yields every worker that has ever registered.
-func (c *control) known(yield func(*entropy.Worker) bool) {
+func (c *control) known(yield func(*jobs.Worker) bool) {
 	for _, s := range c.sessions {
 		if s.worker.State != "" && !yield(s.worker) {
 			return

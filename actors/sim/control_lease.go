@@ -5,10 +5,11 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // follow updates a job's timers to match its state, and forwards any stop request to its worker.
-func (c *control) follow(a *actor, d *entropy.Decision) {
+func (c *control) follow(a *actor, d *jobs.Decision) {
 	l := a.job.Lease
 	switch {
 	case l == nil:
@@ -63,7 +64,7 @@ func (c *control) arm(a *actor) {
 const postponed = 2 * time.Second
 
 func (c *control) leaseTick(a *actor) {
-	again := func(_ entropy.Decision, err error) {
+	again := func(_ jobs.Decision, err error) {
 		if err != nil {
 			timer := a.leaseTimer
 			c.after(postponed, func() {
@@ -80,9 +81,9 @@ func (c *control) leaseTick(a *actor) {
 		c.arm(a)
 	case c.leaseLeft(a) <= 0:
 		c.w.note("lease of %s %s on %s expires", a.id, l.AssignmentID, l.WorkerID)
-		c.exec(byControl, a.id, entropy.EndLease{AssignmentID: a.quietest(), Cause: entropy.CauseLeaseExpired}, again)
+		c.exec(byControl, a.id, jobs.EndLease{AssignmentID: a.quietest(), Cause: jobs.CauseLeaseExpired}, again)
 	case a.ackBy != 0 && a.ackBy <= c.w.now && !a.job.Granted():
-		c.exec(byControl, a.id, entropy.GiveBack{AssignmentID: l.AssignmentID, WorkerID: l.WorkerID, Cause: entropy.CauseNoAck}, again)
+		c.exec(byControl, a.id, jobs.GiveBack{AssignmentID: l.AssignmentID, WorkerID: l.WorkerID, Cause: jobs.CauseNoAck}, again)
 	default:
 		c.arm(a)
 	}
@@ -138,7 +139,7 @@ func (c *control) armWake(a *actor, left time.Duration) {
 		c.armWake(a, wakeAgain)
 		if c.mayWake(a) {
 			a.waking, a.wokenFor = true, a.wakeAt
-			c.exec(byControl, a.id, entropy.Wake{}, func(entropy.Decision, error) { a.waking = false })
+			c.exec(byControl, a.id, jobs.Wake{}, func(jobs.Decision, error) { a.waking = false })
 		}
 	})
 }
@@ -218,12 +219,12 @@ func (c *control) renew(s *session, h entropy.Held) {
 	case h.Spooled:
 		return // it has ended, and its completion will follow
 	}
-	c.reattach(s, h, func(v entropy.Verdict, stop entropy.Reason, err error) {
+	c.reattach(s, h, func(v jobs.Verdict, stop entropy.Reason, err error) {
 		switch {
 		case err != nil:
 		case stop != "":
 			s.stop(h.AssignmentID, stop)
-		case v == entropy.VerdictStop:
+		case v == jobs.VerdictStop:
 			s.stop(h.AssignmentID, entropy.ReasonSuperseded)
 		}
 	})
@@ -235,11 +236,11 @@ func (c *control) owns(s *session, a *actor) bool {
 }
 
 // reattach decides on an assignment that a worker still runs.
-func (c *control) reattach(s *session, h entropy.Held, then func(entropy.Verdict, entropy.Reason, error)) {
-	cmd := entropy.Reattach{AssignmentID: h.AssignmentID, WorkerID: s.id, Incarnation: s.worker.Incarnation, TTL: c.w.shape.ttl}
+func (c *control) reattach(s *session, h entropy.Held, then func(jobs.Verdict, entropy.Reason, error)) {
+	cmd := jobs.Reattach{AssignmentID: h.AssignmentID, WorkerID: s.id, Incarnation: s.worker.Incarnation, TTL: c.w.shape.ttl}
 	asked := c.w.check.listened() - s.overlooked()
-	c.exec(string(s.id), h.JobID, cmd, func(d entropy.Decision, err error) {
-		if err == nil && d.Verdict == entropy.VerdictReattached {
+	c.exec(string(s.id), h.JobID, cmd, func(d jobs.Decision, err error) {
+		if err == nil && d.Verdict == jobs.VerdictReattached {
 			c.w.tally[Reattached]++
 			c.w.check.renewed(s.id, h, asked)
 		}
@@ -250,8 +251,8 @@ func (c *control) reattach(s *session, h entropy.Held, then func(entropy.Verdict
 // lookForSilence handles workers that have been silent for a whole TTL, or that gossip reports dead.
 func (c *control) lookForSilence() {
 	for _, s := range c.sessions {
-		if s.worker.State == entropy.WorkerAlive && c.listening()-s.heard > c.w.shape.ttl {
-			s.mark(entropy.WorkerWentLost, "silent")
+		if s.worker.State == jobs.WorkerAlive && c.listening()-s.heard > c.w.shape.ttl {
+			s.mark(jobs.WorkerWentLost, "silent")
 		}
 		if s.met && c.w.now < c.host(s).rumorUntil {
 			c.endLeasesByGossip(s)
@@ -280,7 +281,7 @@ func (c *control) endLeasesByGossip(s *session) {
 		if l == nil || l.WorkerID != s.id || !l.Acked && !a.job.Granted() || a.busy {
 			continue
 		}
-		c.exec(byControl, a.id, entropy.EndLease{AssignmentID: l.AssignmentID, Cause: entropy.CauseWorkerLost}, func(d entropy.Decision, err error) {
+		c.exec(byControl, a.id, jobs.EndLease{AssignmentID: l.AssignmentID, Cause: jobs.CauseWorkerLost}, func(d jobs.Decision, err error) {
 			if err == nil && !d.Repeat {
 				c.w.tally[LostByGossip]++
 			}

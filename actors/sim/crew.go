@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // crew is the control plane's in-memory state for the members of a running multi-node job. A restart loses it.
 type crew struct {
 	of        entropy.AssignmentID                   // the attempt that the other fields describe
 	heard     map[entropy.AssignmentID]time.Duration // the value of control.listening() at each member's last renewal
-	gathering entropy.Gathering
+	gathering jobs.Gathering
 	joining   []*joiner
 }
 
@@ -35,19 +36,19 @@ func (c *control) join(a *actor, m *joiner) {
 	}
 	x := a.job.LiveMember(m.held.AssignmentID)
 	if x == nil || x.WorkerID != c.sender(m.s, m.held) || x.End != "" {
-		c.accept(a, m, entropy.Ack{}, m)
+		c.accept(a, m, jobs.Ack{}, m)
 		return
 	}
 	a.crew.heard[x.AssignmentID] = c.listening()
 	if a.job.Lease.Acked {
 		a.settleRenewal()
-		c.accept(a, m, entropy.Ack{}, m)
+		c.accept(a, m, jobs.Ack{}, m)
 		return
 	}
 	a.crew.joining = append(a.crew.joining, m)
 	places := a.crew.gathering.Add(a.job.Members(), x.AssignmentID, *m.held.Place)
 	if c.w.mutant(JoinEarly) {
-		places = make([]entropy.MemberPlace, len(a.job.Members()))
+		places = make([]jobs.MemberPlace, len(a.job.Members()))
 	}
 	if places == nil {
 		c.after(joinWait, func() {
@@ -63,7 +64,7 @@ func (c *control) join(a *actor, m *joiner) {
 	if c.w.chaos && c.w.chance(c.w.shape.stranded) {
 		c.strand(all[c.w.rng.IntN(len(all))].s)
 	}
-	c.accept(a, m, entropy.Ack{Places: places}, all...)
+	c.accept(a, m, jobs.Ack{Places: places}, all...)
 }
 
 // strand disconnects the worker of a multi-node job's member before it learns that the job has started. The worker
@@ -76,9 +77,9 @@ func (c *control) strand(s *session) {
 var errJoining = entropy.Errorf(entropy.CodeUnavailable, "other members have not accepted yet")
 
 // accept applies one member's ACK to the job, and replies to all the waiting members.
-func (c *control) accept(a *actor, m *joiner, cmd entropy.Ack, all ...*joiner) {
+func (c *control) accept(a *actor, m *joiner, cmd jobs.Ack, all ...*joiner) {
 	cmd.AssignmentID, cmd.WorkerID = m.held.AssignmentID, c.sender(m.s, m.held)
-	c.exec(string(m.s.id), a.id, cmd, func(_ entropy.Decision, err error) {
+	c.exec(string(m.s.id), a.id, cmd, func(_ jobs.Decision, err error) {
 		for _, o := range all {
 			if err != nil && retryable(err) {
 				o.reply(nil, err)
@@ -87,7 +88,7 @@ func (c *control) accept(a *actor, m *joiner, cmd entropy.Ack, all ...*joiner) {
 			if err == nil {
 				c.w.check.joined(o.s.id, o.held, o.asked)
 			}
-			o.reply(&entropy.ItemResult{AssignmentID: o.held.AssignmentID, Error: entropy.AsError(err), Places: a.job.Places()}, nil)
+			o.reply(&jobs.ItemResult{AssignmentID: o.held.AssignmentID, Error: entropy.AsError(err), Places: a.job.Places()}, nil)
 		}
 	})
 }

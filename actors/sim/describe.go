@@ -4,22 +4,23 @@ import (
 	"fmt"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // kindOf returns the name of a request's type.
 func kindOf(body any) string {
 	switch body.(type) {
-	case *entropy.Registration:
+	case *jobs.Registration:
 		return "register"
-	case *entropy.Heartbeat:
+	case *jobs.Heartbeat:
 		return "heartbeat"
-	case *entropy.ClaimRequest:
+	case *jobs.ClaimRequest:
 		return "claim"
-	case *entropy.AckRequest:
+	case *jobs.AckRequest:
 		return "ack"
-	case *entropy.RefuseRequest:
+	case *jobs.RefuseRequest:
 		return "refuse"
-	case *entropy.CompleteRequest:
+	case *jobs.CompleteRequest:
 		return "complete"
 	case *saveRequest:
 		return "save"
@@ -43,17 +44,17 @@ func describeError(err error) string {
 // describe writes a message for the trace.
 func describe(body any) string {
 	switch m := body.(type) {
-	case *entropy.Registration:
+	case *jobs.Registration:
 		return fmt.Sprintf("register nonce=%s boot=%s %v", m.Nonce, m.BootID, m.Inventory)
-	case *entropy.Registered:
+	case *jobs.Registered:
 		return fmt.Sprintf("registered inc=%d %v", m.Incarnation, m.Held)
-	case *entropy.Heartbeat:
+	case *jobs.Heartbeat:
 		return fmt.Sprintf("heartbeat inc=%d seq=%d %v", m.Incarnation, m.Seq, m.Held)
-	case *entropy.HeartbeatReply:
+	case *jobs.HeartbeatReply:
 		return fmt.Sprintf("heard stop=%v", m.Directives.Stop)
-	case *entropy.ClaimRequest:
+	case *jobs.ClaimRequest:
 		return fmt.Sprintf("claim inc=%d seq=%d want=%d", m.Incarnation, m.ClaimSeq, m.Want)
-	case *entropy.ClaimReply:
+	case *jobs.ClaimReply:
 		s := "assignments"
 		for _, a := range m.Assignments {
 			s += fmt.Sprintf(" %s/%s", a.JobID, a.AssignmentID)
@@ -62,16 +63,16 @@ func describe(body any) string {
 			}
 		}
 		return s
-	case *entropy.AckRequest:
+	case *jobs.AckRequest:
 		return fmt.Sprintf("ack inc=%d %v", m.Incarnation, m.Items)
-	case *entropy.RefuseRequest:
+	case *jobs.RefuseRequest:
 		return fmt.Sprintf("refuse inc=%d %v", m.Incarnation, m.Items)
-	case *entropy.CompleteRequest:
+	case *jobs.CompleteRequest:
 		c := &m.Items[0]
 		return fmt.Sprintf("complete inc=%d %s %s %s %s", m.Incarnation, c.JobID, c.AssignmentID, c.Outcome, c.Reason)
-	case *entropy.CompletionReply:
+	case *jobs.CompletionReply:
 		return fmt.Sprintf("completion %s %s repeat=%t", m.AssignmentID, m.Verdict, m.Repeat)
-	case *entropy.ItemResult:
+	case *jobs.ItemResult:
 		return fmt.Sprintf("item %s %v", m.AssignmentID, describeItem(m.Error))
 	case *entropy.SubmitResult:
 		return fmt.Sprintf("submitted %s created=%t %s", m.ID, m.Created, describeItem(m.Error))

@@ -6,6 +6,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // favorGrants makes the short jobs of a history mostly succeed, on a single host each.
@@ -23,7 +24,7 @@ func (wk *worker) acceptsGrants() bool { return wk.w.cfg.grants && wk.id != "w2"
 func (w *world) disturb(wk *worker, id entropy.JobID) {
 	if w.chaos && w.chance(.05) {
 		w.client.open++
-		w.client.sendCommand(id, entropy.Cancel{Message: "by request"}, nil)
+		w.client.sendCommand(id, jobs.Cancel{Message: "by request"}, nil)
 	}
 	if w.chaos && w.chance(.02) {
 		wk.suspend(w.between(0, 2*w.shape.ttl))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // watch indexes a blocked job under each of its unfinished dependencies.
@@ -21,13 +22,13 @@ func (c *control) watch(a *actor) {
 }
 
 // dependencyStatus returns the combined status of a job's dependencies.
-func (c *control) dependencyStatus(s *entropy.JobSpec) entropy.Settle {
-	var out entropy.Settle
+func (c *control) dependencyStatus(s *entropy.JobSpec) jobs.Settle {
+	var out jobs.Settle
 	for _, d := range s.After {
 		switch up := c.jobs[d.Job].job; {
 		case !up.State.Terminal():
 			out.Open++
-		case up.State != entropy.Succeeded && d.On != entropy.OnEnd && !c.w.mutant(DependencyOnFailure):
+		case up.State != entropy.Succeeded && d.On != jobs.OnEnd && !c.w.mutant(DependencyOnFailure):
 			out.Broken = fmt.Sprintf("%s has %s", d.Job, up.State)
 		}
 	}
@@ -43,7 +44,7 @@ func (c *control) settleSoon(a *actor) {
 	if settle.Open > 0 && settle.Broken == "" {
 		return
 	}
-	c.exec(byControl, a.id, settle, func(_ entropy.Decision, err error) {
+	c.exec(byControl, a.id, settle, func(_ jobs.Decision, err error) {
 		if err != nil {
 			c.after(time.Second, func() { c.settleSoon(a) })
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/invariant"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // disk holds the control plane state that survives a crash, and the injected disk faults.
@@ -34,7 +35,7 @@ type disk struct {
 type head struct {
 	version uint64
 	job     *entropy.Job
-	worker  *entropy.Worker
+	worker  *jobs.Worker
 	record  []byte
 	spec    []byte // set for jobs only
 }
@@ -63,10 +64,10 @@ type journal struct {
 type change struct {
 	entity    string
 	principal string // who asked for it
-	jobEvents []entropy.JobEvent
+	jobEvents []jobs.JobEvent
 	job       *entropy.Job // the state after the events; either job or worker is set
-	wkEvents  []entropy.WorkerEvent
-	worker    *entropy.Worker
+	wkEvents  []jobs.WorkerEvent
+	worker    *jobs.Worker
 	done      func()      // run after the commit, in the order of appends
 	failed    func(error) // run when nothing was recorded
 }
@@ -168,7 +169,7 @@ func (j *journal) write(batch []*change) {
 		for i := range ch.jobEvents {
 			e := ch.jobEvents[i]
 			at := j.place(ch, h, e.TS)
-			e = throughBytes(w, at, e, (*entropy.JobEvent).Envelope, entropy.DecodeJobEvent)
+			e = throughBytes(w, at, e, (*jobs.JobEvent).Envelope, jobs.DecodeJobEvent)
 			j.rememberClaim(ch, &e)
 			w.disk.remember(e.Attrs.Operation)
 			w.check.JobEvent(at, &e)
@@ -176,7 +177,7 @@ func (j *journal) write(batch []*change) {
 		for i := range ch.wkEvents {
 			e := ch.wkEvents[i]
 			at := j.place(ch, h, e.TS)
-			e = throughBytes(w, at, e, (*entropy.WorkerEvent).Envelope, entropy.DecodeWorkerEvent)
+			e = throughBytes(w, at, e, (*jobs.WorkerEvent).Envelope, jobs.DecodeWorkerEvent)
 			w.disk.remember(e.Attrs.Operation)
 			w.check.WorkerEvent(at, &e)
 		}
@@ -246,14 +247,14 @@ func (j *journal) project(h *head, ch *change) {
 	}
 }
 
-func (j *journal) rememberClaim(ch *change, e *entropy.JobEvent) {
+func (j *journal) rememberClaim(ch *change, e *jobs.JobEvent) {
 	if e.Type != entropy.JobAssigned {
 		return
 	}
 	a := &e.Attrs
 	members := a.Members
 	if len(members) == 0 {
-		members = []entropy.JobMember{{AssignmentID: a.AssignmentID, WorkerID: a.WorkerID, Incarnation: a.Incarnation, ClaimSeq: a.ClaimSeq}}
+		members = []jobs.JobMember{{AssignmentID: a.AssignmentID, WorkerID: a.WorkerID, Incarnation: a.Incarnation, ClaimSeq: a.ClaimSeq}}
 	}
 	for i := range members {
 		m := &members[i]

@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // newPlanner creates the planner after a start and loads the recovered workers and jobs into it.
@@ -88,8 +89,8 @@ func (c *control) preempt() {
 		if p.Assignment == "" {
 			continue
 		}
-		cmd := entropy.Preempt{AssignmentID: p.Assignment, Message: "for " + string(p.For)}
-		c.exec(byControl, p.Job, cmd, func(d entropy.Decision, err error) {
+		cmd := jobs.Preempt{AssignmentID: p.Assignment, Message: "for " + string(p.For)}
+		c.exec(byControl, p.Job, cmd, func(d jobs.Decision, err error) {
 			if err == nil && !d.Repeat {
 				c.w.tally[Preempted]++
 			}
@@ -98,9 +99,9 @@ func (c *control) preempt() {
 }
 
 func (c *control) grant(s *session, cl *openClaim, ch planner.Choice) {
-	cmd := entropy.Assign{AssignmentID: c.newAssignment(), WorkerID: s.id, Incarnation: s.worker.Incarnation,
+	cmd := jobs.Assign{AssignmentID: c.newAssignment(), WorkerID: s.id, Incarnation: s.worker.Incarnation,
 		ClaimSeq: cl.seq, TTL: c.w.shape.ttl, Resources: ch.Resources, GPUs: ch.GPUs, Grant: ch.Grant}
-	c.exec(byControl, ch.ID, cmd, func(_ entropy.Decision, err error) {
+	c.exec(byControl, ch.ID, cmd, func(_ jobs.Decision, err error) {
 		c.offered(c.jobs[ch.ID], err)
 		c.granted(s, cl, c.jobs[ch.ID].job, cmd.AssignmentID, err)
 		if ch.Grant.Slots > 0 {

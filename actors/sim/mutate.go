@@ -5,22 +5,23 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // mutate alters the job and the command so that Decide behaves as if the mutant's safeguard were missing.
-func (w *world) mutate(j *entropy.Job, cmd entropy.JobCommand) (*entropy.Job, entropy.JobCommand) {
+func (w *world) mutate(j *entropy.Job, cmd jobs.JobCommand) (*entropy.Job, jobs.JobCommand) {
 	if w.cfg.Mutant == "" {
 		return j, cmd
 	}
 	switch m := cmd.(type) {
-	case entropy.Complete:
+	case jobs.Complete:
 		return w.mutateComplete(j, m)
-	case entropy.Submit:
+	case jobs.Submit:
 		if w.mutant(OtherBody) && j.State != "" {
 			m.SpecHash = j.SpecHash
 		}
 		return j, m
-	case entropy.Ack:
+	case jobs.Ack:
 		if w.mutant(LateJoin) && j.LiveMember(m.AssignmentID) != nil {
 			c := j.Clone()
 			live := attemptOf(c, c.Lease.AssignmentID)
@@ -28,7 +29,7 @@ func (w *world) mutate(j *entropy.Job, cmd entropy.JobCommand) (*entropy.Job, en
 			live.Members[live.Member(m.AssignmentID)].End = ""
 			return c, m
 		}
-	case entropy.Assign:
+	case jobs.Assign:
 		if w.mutant(DoubleAssign) && j.State == entropy.Assigned {
 			c := j.Clone()
 			c.State, c.Lease = entropy.Pending, nil
@@ -39,10 +40,10 @@ func (w *world) mutate(j *entropy.Job, cmd entropy.JobCommand) (*entropy.Job, en
 			c.Held = false
 			return c, m
 		}
-	case entropy.EndLease:
-		if w.mutant(RegisterTwice) && m.Cause == entropy.CauseForgotten || w.mutant(GossipFreesKey) && m.Cause == entropy.CauseWorkerLost {
+	case jobs.EndLease:
+		if w.mutant(RegisterTwice) && m.Cause == jobs.CauseForgotten || w.mutant(GossipFreesKey) && m.Cause == jobs.CauseWorkerLost {
 			c := j.Clone()
-			c.Spec.Disconnect.Worker = entropy.DisconnectContinue
+			c.Spec.Disconnect.Worker = jobs.DisconnectContinue
 			return c, m
 		}
 		if w.mutant(NoRetryIgnored) && j.Spec.Retry.NoRetry {
@@ -54,7 +55,7 @@ func (w *world) mutate(j *entropy.Job, cmd entropy.JobCommand) (*entropy.Job, en
 	return j, cmd
 }
 
-func (w *world) mutateComplete(j *entropy.Job, m entropy.Complete) (*entropy.Job, entropy.JobCommand) {
+func (w *world) mutateComplete(j *entropy.Job, m jobs.Complete) (*entropy.Job, jobs.JobCommand) {
 	t := attemptOf(j, m.AssignmentID)
 	switch w.cfg.Mutant {
 	case NoFencing:
@@ -66,7 +67,7 @@ func (w *world) mutateComplete(j *entropy.Job, m entropy.Complete) (*entropy.Job
 			return asLost(j, m.AssignmentID), m
 		}
 	case DuplicateCompletion:
-		if t != nil && t.Answer == entropy.VerdictAccepted {
+		if t != nil && t.Answer == jobs.VerdictAccepted {
 			return asLost(j, m.AssignmentID), m
 		}
 	case BudgetOffByOne:
@@ -77,9 +78,9 @@ func (w *world) mutateComplete(j *entropy.Job, m entropy.Complete) (*entropy.Job
 
 // unmutate returns the job to which the decided events are applied. Normally that is the original j, which has the true
 // spec. If mutate changed the job's state, j would reject the events, so the mutated job is used.
-func (w *world) unmutate(j, mutated *entropy.Job, d *entropy.Decision) *entropy.Job {
-	if first := &d.Events[0]; w.mutant(PreemptionCounted) && first.Type == entropy.JobPreempted {
-		first.Attrs.Counted = entropy.CountLoss
+func (w *world) unmutate(j, mutated *entropy.Job, d *jobs.Decision) *entropy.Job {
+	if first := &d.Events[0]; w.mutant(PreemptionCounted) && first.Type == jobs.JobPreempted {
+		first.Attrs.Counted = jobs.CountLoss
 	}
 	if mutated == j || mutated.State == j.State {
 		return j
@@ -107,7 +108,7 @@ func asLost(j *entropy.Job, id entropy.AssignmentID) *entropy.Job {
 
 func moreFailures(j *entropy.Job) *entropy.Job {
 	c := j.Clone()
-	c.Spec.Retry.MaxAttempts = cmp.Or(c.Spec.Retry.MaxAttempts, entropy.DefaultMaxAttempts)
+	c.Spec.Retry.MaxAttempts = cmp.Or(c.Spec.Retry.MaxAttempts, jobs.DefaultMaxAttempts)
 	c.Spec.Retry.MaxAttempts++
 	return c
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // link is the connection of a worker or the client to the control plane.
@@ -44,7 +45,7 @@ func (w *world) request(l *link, body any, answered func(any, error)) {
 		})()
 	}
 	w.net.Send(&l.Up, w.after, arrive)
-	if _, ok := body.(*entropy.Registration); ok && w.net.Faults.Late > 0 && w.chance(.2) {
+	if _, ok := body.(*jobs.Registration); ok && w.net.Faults.Late > 0 && w.chance(.2) {
 		w.after(w.between(0, w.shape.latest), arrive) // registrations are rare, and a late duplicate is the hardest case
 	}
 }
@@ -76,15 +77,15 @@ func (w *world) forge(victim *worker, body any) {
 	}
 	inc := thief.agent.inc
 	switch m := body.(type) {
-	case *entropy.AckRequest:
-		body = &entropy.AckRequest{Incarnation: inc, Items: m.Items}
-	case *entropy.RefuseRequest:
-		body = &entropy.RefuseRequest{Incarnation: inc, Items: m.Items}
-	case *entropy.CompleteRequest:
-		body = &entropy.CompleteRequest{Incarnation: inc, Items: m.Items}
-	case *entropy.Heartbeat:
+	case *jobs.AckRequest:
+		body = &jobs.AckRequest{Incarnation: inc, Items: m.Items}
+	case *jobs.RefuseRequest:
+		body = &jobs.RefuseRequest{Incarnation: inc, Items: m.Items}
+	case *jobs.CompleteRequest:
+		body = &jobs.CompleteRequest{Incarnation: inc, Items: m.Items}
+	case *jobs.Heartbeat:
 		thief.agent.beatSeq++
-		body = &entropy.Heartbeat{Incarnation: inc, Seq: thief.agent.beatSeq, Held: m.Held}
+		body = &jobs.Heartbeat{Incarnation: inc, Seq: thief.agent.beatSeq, Held: m.Held}
 	default:
 		return
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Planner assigns jobs to workers. It is the subset of [planner.Planner] that the simulated control plane needs. The
@@ -13,7 +14,7 @@ import (
 type Planner interface {
 	// SetPolicy and SetWorker set the current policy and worker state. The arguments are never modified afterward.
 	SetPolicy(p *entropy.Policy, now time.Time)
-	SetWorker(w *entropy.Worker)
+	SetWorker(w *jobs.Worker)
 	// Sync reports a job's new state. Calls for one job are in version order.
 	Sync(j *entropy.Job, now time.Time)
 	// Pick chooses up to n jobs for a worker. Their capacity stays reserved until Sync confirms a lease or Undo
@@ -51,7 +52,7 @@ type mutantPlanner struct {
 	mutant Mutant
 }
 
-func (m mutantPlanner) SetWorker(w *entropy.Worker) {
+func (m mutantPlanner) SetWorker(w *jobs.Worker) {
 	switch m.mutant {
 	case Overcommit:
 		w = w.Clone()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/actorslots"
 )
 
@@ -17,7 +18,7 @@ type reference struct {
 	own     bool                                           // it uses a custom order
 	strict  bool                                           // no job may overtake the first one that is waiting for capacity
 	before  func(p *entropy.Policy, a, b *entropy.Job) int // the queue order
-	workers []*entropy.Worker
+	workers []*jobs.Worker
 	known   map[entropy.JobID]uint64 // newest version of each job
 	queue   []*entropy.Job           // in order
 	taken   []taken
@@ -33,7 +34,7 @@ type taken struct {
 	assignment entropy.AssignmentID
 	worker     entropy.WorkerID
 	resources  entropy.Resources
-	gpus       []entropy.GPUShare
+	gpus       []jobs.GPUShare
 	rank       int // member rank in a multi-node job
 }
 
@@ -93,8 +94,8 @@ func (r *reference) SetPolicy(p *entropy.Policy, _ time.Time) {
 }
 
 // SetWorker implements [Planner].
-func (r *reference) SetWorker(w *entropy.Worker) {
-	i := slices.IndexFunc(r.workers, func(o *entropy.Worker) bool { return o.ID == w.ID })
+func (r *reference) SetWorker(w *jobs.Worker) {
+	i := slices.IndexFunc(r.workers, func(o *jobs.Worker) bool { return o.ID == w.ID })
 	if i < 0 {
 		r.workers = append(r.workers, w)
 		return
@@ -149,7 +150,7 @@ func (r *reference) Undo(id entropy.JobID, _ time.Time) {
 // Pick implements [Planner].
 func (r *reference) Pick(id entropy.WorkerID, n int, now time.Time) []planner.Choice {
 	r.now = now
-	i := slices.IndexFunc(r.workers, func(w *entropy.Worker) bool { return w.ID == id })
+	i := slices.IndexFunc(r.workers, func(w *jobs.Worker) bool { return w.ID == id })
 	if i < 0 || !r.workers[i].Schedulable() || len(r.queue) == 0 {
 		return nil
 	}
@@ -197,7 +198,7 @@ func (*reference) Reserve(time.Time) {}
 // room is a worker's free capacity, subject to the fleet-wide limits.
 type room struct {
 	r     *reference
-	w     *entropy.Worker
+	w     *jobs.Worker
 	slots int
 	free  entropy.Resources
 	gpus  []entropy.Amount // free, by index
@@ -211,8 +212,8 @@ type wakesByKind map[[2]string]int
 
 func actorKindOf(j *entropy.Job) [2]string { return [2]string{j.TenantName(), j.Spec.Named.Kind} }
 
-func (r *reference) room(w *entropy.Worker) *room {
-	m := &room{r: r, w: w, slots: w.Capacity(), free: maps.Clone(w.Resources), gpus: make([]entropy.Amount, int(w.Resources[entropy.ResourceGPU]/entropy.Unit))}
+func (r *reference) room(w *jobs.Worker) *room {
+	m := &room{r: r, w: w, slots: w.Capacity(), free: maps.Clone(w.Resources), gpus: make([]entropy.Amount, int(w.Resources[jobs.ResourceGPU]/entropy.Unit))}
 	m.actorSlots, m.outside = actorslots.Usable(w), wakesByKind{}
 	for i := range m.gpus {
 		m.gpus[i] = entropy.Unit
@@ -236,7 +237,7 @@ func (m *room) hasActorSlot(j *entropy.Job) bool {
 	return j.Spec.Named != nil && m.actorSlots > 0 && m.belowLimit(j)
 }
 
-func (m *room) spend(j *entropy.Job, res entropy.Resources, gpus []entropy.GPUShare) {
+func (m *room) spend(j *entropy.Job, res entropy.Resources, gpus []jobs.GPUShare) {
 	if m.hasActorSlot(j) {
 		m.actorSlots--
 		m.outside[actorKindOf(j)]++
@@ -275,7 +276,7 @@ func (r *reference) limited(j *entropy.Job) bool {
 	if ask := asksGPUs(j); t.MaxGPUs > 0 && ask > 0 {
 		for i := range r.taken {
 			if mates(r.taken[i].job) {
-				ask += r.taken[i].resources[entropy.ResourceGPU]
+				ask += r.taken[i].resources[jobs.ResourceGPU]
 			}
 		}
 		if ask > t.MaxGPUs {
@@ -289,7 +290,7 @@ func (r *reference) limited(j *entropy.Job) bool {
 // asksGPUs returns the most GPUs that a job may hold. For a multi-node job it assumes the minimum number of hosts.
 func asksGPUs(j *entropy.Job) (most entropy.Amount) {
 	for _, n := range j.Spec.Needs() {
-		most = max(most, n.Resources[entropy.ResourceGPU])
+		most = max(most, n.Resources[jobs.ResourceGPU])
 	}
 	if n := j.Spec.Nodes; n != nil {
 		most *= entropy.Amount(n.Fewest())
@@ -317,16 +318,16 @@ func (m *room) satisfies(j *entropy.Job, need *entropy.Need) (planner.Choice, bo
 	if !offers(m.w, &j.Spec, need) || !m.free.Fits(need.Resources) {
 		return planner.Choice{}, false
 	}
-	gpus, ok := m.shares(need.Resources[entropy.ResourceGPU])
+	gpus, ok := m.shares(need.Resources[jobs.ResourceGPU])
 	return planner.Choice{ID: j.ID, Resources: need.Resources, GPUs: gpus}, ok
 }
 
 // shares allocates GPUs: whole ones by lowest index, and a fraction by best fit.
-func (m *room) shares(n entropy.Amount) ([]entropy.GPUShare, bool) {
+func (m *room) shares(n entropy.Amount) ([]jobs.GPUShare, bool) {
 	if n == 0 {
 		return nil, true
 	}
-	var out []entropy.GPUShare
+	var out []jobs.GPUShare
 	if n < entropy.Unit {
 		best := -1
 		for i, free := range m.gpus {
@@ -337,18 +338,18 @@ func (m *room) shares(n entropy.Amount) ([]entropy.GPUShare, bool) {
 		if best < 0 {
 			return nil, false
 		}
-		return append(out, entropy.GPUShare{Index: best, Amount: n}), true
+		return append(out, jobs.GPUShare{Index: best, Amount: n}), true
 	}
 	for i, free := range m.gpus {
 		if free == entropy.Unit && len(out) < int(n/entropy.Unit) {
-			out = append(out, entropy.GPUShare{Index: i, Amount: entropy.Unit})
+			out = append(out, jobs.GPUShare{Index: i, Amount: entropy.Unit})
 		}
 	}
 	return out, len(out) == int(n/entropy.Unit)
 }
 
 // offers reports whether a worker has the labels and handler that a job needs. It ignores resources.
-func offers(w *entropy.Worker, s *entropy.JobSpec, need *entropy.Need) bool {
+func offers(w *jobs.Worker, s *entropy.JobSpec, need *entropy.Need) bool {
 	for k, want := range need.Require {
 		if got, ok := w.Labels[k]; !ok || got != want {
 			return false
@@ -358,7 +359,7 @@ func offers(w *entropy.Worker, s *entropy.JobSpec, need *entropy.Need) bool {
 }
 
 // able reports whether a worker could run a job when it is idle.
-func able(w *entropy.Worker, s *entropy.JobSpec) bool {
+func able(w *jobs.Worker, s *entropy.JobSpec) bool {
 	if len(s.AnyOf) == 0 {
 		return offers(w, s, &entropy.Need{Require: s.Require}) && w.Resources.Fits(s.Resources)
 	}
@@ -398,7 +399,7 @@ func (r *reference) victim(j *entropy.Job) (best *taken) {
 		if !s.Preemptible || s.Retry.NoRetry || t.job.State != entropy.Running || t.job.CancelRequested || t.job.Priority() >= j.Spec.Priority {
 			continue
 		}
-		w := r.workers[slices.IndexFunc(r.workers, func(w *entropy.Worker) bool { return w.ID == t.worker })]
+		w := r.workers[slices.IndexFunc(r.workers, func(w *jobs.Worker) bool { return w.ID == t.worker })]
 		if !w.Schedulable() || j.Excludes(w.ID) || !able(w, &j.Spec) {
 			continue
 		}

@@ -5,10 +5,11 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // start executes an assignment, unless it was started before.
-func (wk *worker) start(a *entropy.Assignment, trust time.Duration) {
+func (wk *worker) start(a *jobs.Assignment, trust time.Duration) {
 	w := wk.w
 	if wk.started[a.AssignmentID] && !w.mutant(StartTwice) {
 		return
@@ -16,9 +17,9 @@ func (wk *worker) start(a *entropy.Assignment, trust time.Duration) {
 	wk.started[a.AssignmentID] = true
 	r := &run{held: entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID}, spec: &a.Spec, trust: trust, started: w.now,
 		attempt: a.Attempt, rank: a.Rank, resources: a.Resources, gpus: a.GPUs}
-	stops := a.Spec.Disconnect.Worker == entropy.DisconnectStop
+	stops := a.Spec.Disconnect.Worker == jobs.DisconnectStop
 	if stops && w.now >= r.term() {
-		wk.end(r, entropy.Completion{Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonContract}) // the answer came too late
+		wk.end(r, jobs.Completion{Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonContract}) // the answer came too late
 		return
 	}
 	w.check.starts(wk, a, r)
@@ -30,7 +31,7 @@ func (wk *worker) start(a *entropy.Assignment, trust time.Duration) {
 	wk.saves(r)
 	if d := a.Spec.RunTimeout.D(); d > 0 {
 		wk.after(d, func() {
-			wk.end(r, entropy.Completion{Outcome: entropy.OutcomeFailed, Reason: entropy.ReasonTimeout})
+			wk.end(r, jobs.Completion{Outcome: jobs.OutcomeFailed, Reason: entropy.ReasonTimeout})
 		})
 	}
 	if stops && !w.mutant(StopOutlives) && !(w.mutant(MemberOutlives) && a.Members > 0) {
@@ -64,7 +65,7 @@ func (wk *worker) watch(r *run) {
 		default:
 			r.stopping = entropy.ReasonContract
 			gone := min(w.now+w.between(0, r.spec.Grace.D()+time.Millisecond), max(r.trust-killLead, w.now))
-			wk.atBoot(gone, func() { wk.end(r, entropy.Completion{Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonContract}) })
+			wk.atBoot(gone, func() { wk.end(r, jobs.Completion{Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonContract}) })
 		}
 	}
 	if wk.w.mutant(MonotonicTrust) {
@@ -83,32 +84,32 @@ func (wk *worker) stop(id entropy.AssignmentID, why entropy.Reason) {
 	r.stopping = why
 	wk.after(wk.w.between(0, max(r.spec.Grace.D(), 10*time.Millisecond)), func() {
 		if r.stopping == why {
-			wk.end(r, entropy.Completion{Outcome: entropy.OutcomeStopped, Reason: why})
+			wk.end(r, jobs.Completion{Outcome: jobs.OutcomeStopped, Reason: why})
 		}
 	})
 }
 
 // exit ends a run naturally, with a random outcome.
 func (wk *worker) exit(r *run) {
-	c := entropy.Completion{Outcome: entropy.OutcomeSucceeded}
+	c := jobs.Completion{Outcome: jobs.OutcomeSucceeded}
 	code := 0
 	switch s := &wk.w.shape; {
 	case wk.w.chance(s.breaking):
-		c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonWorkerError, "the executor broke"
+		c.Outcome, c.Reason, c.Message = jobs.OutcomeFailed, entropy.ReasonWorkerError, "the executor broke"
 	case wk.w.chance(s.failing):
 		code = 1 + wk.w.rng.IntN(2)
-		c.Outcome, c.Reason, c.ExitCode = entropy.OutcomeFailed, entropy.ReasonExit, &code
+		c.Outcome, c.Reason, c.ExitCode = jobs.OutcomeFailed, entropy.ReasonExit, &code
 	default:
 		c.ExitCode = &code
 		if wk.w.cfg.grants {
-			c.Usage = &entropy.Usage{Wall: entropy.Duration(wk.w.now - r.started)}
+			c.Usage = &jobs.Usage{Wall: entropy.Duration(wk.w.now - r.started)}
 		}
 	}
 	wk.end(r, c)
 }
 
 // end spools a run's result. The agent reports it once it is on disk.
-func (wk *worker) end(r *run, c entropy.Completion) {
+func (wk *worker) end(r *run, c jobs.Completion) {
 	if r.over {
 		return
 	}
@@ -176,7 +177,7 @@ func (wk *worker) refuses(id entropy.JobID) bool {
 }
 
 // hasRoom reports whether an assignment's slot and resources are free. A lost attempt may still be using them.
-func (wk *worker) hasRoom(a *entropy.Assignment) bool {
+func (wk *worker) hasRoom(a *jobs.Assignment) bool {
 	if len(wk.runs) >= wk.slots {
 		return false
 	}

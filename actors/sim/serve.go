@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // The client's requests. Workers use the request types of package entropy.
@@ -13,7 +14,7 @@ type (
 	// commandRequest is a user's command for a job.
 	commandRequest struct {
 		id  entropy.JobID
-		cmd entropy.JobCommand
+		cmd jobs.JobCommand
 		op  string // operation ID, for deduplication (J-5)
 	}
 	// operateRequest is an operator's command for a worker or a queue.
@@ -34,7 +35,7 @@ type call struct {
 // receive serves a request. The reply function may be called at any later time; its first call counts as the answer for LIV-4.
 func (c *control) receive(from *session, body any, reply func(any, error)) {
 	open := &call{what: kindOf(body), by: c.w.now}
-	if m, ok := body.(*entropy.ClaimRequest); ok {
+	if m, ok := body.(*jobs.ClaimRequest); ok {
 		open.by += m.Wait.D()
 	}
 	c.calls = append(c.calls, open)
@@ -46,22 +47,22 @@ func (c *control) receive(from *session, body any, reply func(any, error)) {
 
 func (c *control) serve(from *session, body any, reply func(any, error)) {
 	switch m := body.(type) {
-	case *entropy.Registration:
+	case *jobs.Registration:
 		from.onRegister(m, reply)
-	case *entropy.Heartbeat:
+	case *jobs.Heartbeat:
 		if r, err := from.onBeat(m); err != nil {
 			reply(nil, err)
 		} else {
 			r.Directives.Recall = from.recalled()
 			reply(r, nil)
 		}
-	case *entropy.ClaimRequest:
+	case *jobs.ClaimRequest:
 		from.onClaim(m, reply)
-	case *entropy.AckRequest:
+	case *jobs.AckRequest:
 		c.onAck(from, m, reply)
-	case *entropy.RefuseRequest:
+	case *jobs.RefuseRequest:
 		c.onRefuse(from, m, reply)
-	case *entropy.CompleteRequest:
+	case *jobs.CompleteRequest:
 		c.onComplete(from, m, reply)
 	case *saveRequest:
 		c.onSave(from, m, reply)
@@ -70,7 +71,7 @@ func (c *control) serve(from *session, body any, reply func(any, error)) {
 	case *commandRequest:
 		answer := func(v any, err error) { c.awaitRecall(m.id, func() { reply(v, err) }) }
 		c.once(m.op, answer, func(reply func(any, error)) {
-			c.exec(byClient, m.id, m.cmd, func(_ entropy.Decision, err error) { reply(&entropy.Job{ID: m.id}, err) })
+			c.exec(byClient, m.id, m.cmd, func(_ jobs.Decision, err error) { reply(&entropy.Job{ID: m.id}, err) })
 		})
 	case *operateRequest:
 		c.once(m.op, reply, func(reply func(any, error)) { c.onOperate(m, reply) })
@@ -113,7 +114,7 @@ func (c *control) sender(s *session, h entropy.Held) entropy.WorkerID {
 	return s.id
 }
 
-func (c *control) onAck(s *session, m *entropy.AckRequest, reply func(any, error)) {
+func (c *control) onAck(s *session, m *jobs.AckRequest, reply func(any, error)) {
 	if err := s.check(m.Incarnation); err != nil {
 		reply(nil, err)
 		return
@@ -131,7 +132,7 @@ func (c *control) onAck(s *session, m *entropy.AckRequest, reply func(any, error
 	if len(m.Ended) > 0 {
 		c.confirm(s, m, asked)
 	}
-	c.exec(string(s.id), h.JobID, entropy.Ack{AssignmentID: h.AssignmentID, WorkerID: c.sender(s, h)}, func(d entropy.Decision, err error) {
+	c.exec(string(s.id), h.JobID, jobs.Ack{AssignmentID: h.AssignmentID, WorkerID: c.sender(s, h)}, func(d jobs.Decision, err error) {
 		if err != nil && retryable(err) {
 			reply(nil, err)
 			return
@@ -139,45 +140,45 @@ func (c *control) onAck(s *session, m *entropy.AckRequest, reply func(any, error
 		if err == nil && !d.Repeat {
 			c.w.check.renewed(s.id, h, asked)
 		}
-		reply(&entropy.ItemResult{AssignmentID: h.AssignmentID, Error: entropy.AsError(err)}, nil)
+		reply(&jobs.ItemResult{AssignmentID: h.AssignmentID, Error: entropy.AsError(err)}, nil)
 	})
 }
 
-func (c *control) onRefuse(s *session, m *entropy.RefuseRequest, reply func(any, error)) {
+func (c *control) onRefuse(s *session, m *jobs.RefuseRequest, reply func(any, error)) {
 	if err := s.check(m.Incarnation); err != nil {
 		reply(nil, err)
 		return
 	}
 	x := m.Items[0]
-	cause := entropy.CauseRefused
+	cause := jobs.CauseRefused
 	if x.Transient || c.w.mutant(RefusalForgotten) {
-		cause = entropy.CauseTransient
+		cause = jobs.CauseTransient
 	}
 	h := entropy.Held{JobID: x.JobID, AssignmentID: x.AssignmentID}
-	cmd := entropy.GiveBack{AssignmentID: x.AssignmentID, WorkerID: c.sender(s, h), Cause: cause, Message: x.Message}
-	c.exec(string(s.id), x.JobID, cmd, func(d entropy.Decision, err error) {
+	cmd := jobs.GiveBack{AssignmentID: x.AssignmentID, WorkerID: c.sender(s, h), Cause: cause, Message: x.Message}
+	c.exec(string(s.id), x.JobID, cmd, func(d jobs.Decision, err error) {
 		if err != nil && retryable(err) {
 			reply(nil, err)
 			return
 		}
-		reply(&entropy.ItemResult{AssignmentID: x.AssignmentID, Error: entropy.AsError(err)}, nil)
+		reply(&jobs.ItemResult{AssignmentID: x.AssignmentID, Error: entropy.AsError(err)}, nil)
 	})
 }
 
-func (c *control) onComplete(s *session, m *entropy.CompleteRequest, reply func(any, error)) {
+func (c *control) onComplete(s *session, m *jobs.CompleteRequest, reply func(any, error)) {
 	if err := s.check(m.Incarnation); err != nil {
 		reply(nil, err)
 		return
 	}
 	item := m.Items[0]
 	h := entropy.Held{JobID: item.JobID, AssignmentID: item.AssignmentID}
-	c.exec(string(s.id), item.JobID, entropy.Complete{Completion: item, WorkerID: c.sender(s, h)}, func(d entropy.Decision, err error) {
-		out := &entropy.CompletionReply{AssignmentID: item.AssignmentID, Verdict: d.Verdict, Repeat: d.Repeat}
+	c.exec(string(s.id), item.JobID, jobs.Complete{Completion: item, WorkerID: c.sender(s, h)}, func(d jobs.Decision, err error) {
+		out := &jobs.CompletionReply{AssignmentID: item.AssignmentID, Verdict: d.Verdict, Repeat: d.Repeat}
 		switch {
 		case err != nil && retryable(err):
-			out.Verdict, out.Message = entropy.VerdictRetry, err.Error()
+			out.Verdict, out.Message = jobs.VerdictRetry, err.Error()
 		case err != nil:
-			out.Verdict, out.Message = entropy.VerdictRefused, err.Error()
+			out.Verdict, out.Message = jobs.VerdictRefused, err.Error()
 			if entropy.ErrorCode(err) == entropy.CodeForbidden {
 				c.w.tally[ForgeryRefused]++
 			}
@@ -198,11 +199,11 @@ func (c *control) onSubmit(m *submitRequest, reply func(any, error)) {
 		reply(nil, err)
 		return
 	}
-	cmd := entropy.Submit{Spec: *s, SpecHash: hash, Principal: byClient}
+	cmd := jobs.Submit{Spec: *s, SpecHash: hash, Principal: byClient}
 	if settle := c.dependencyStatus(s); settle.Open > 0 || settle.Broken != "" {
 		cmd.Blocked = true
 	}
-	c.exec(byClient, m.sub.ID, cmd, func(d entropy.Decision, err error) {
+	c.exec(byClient, m.sub.ID, cmd, func(d jobs.Decision, err error) {
 		if err != nil && retryable(err) {
 			reply(nil, err)
 			return
@@ -219,7 +220,7 @@ func (c *control) acceptable(s *entropy.JobSpec) error {
 			return entropy.Errorf(entropy.CodeNotFound, "there is no job %s to wait for", d.Job)
 		}
 	}
-	if s.Disconnect.Worker == entropy.DisconnectStop && s.Grace.D() > c.w.shape.ttl/3 {
+	if s.Disconnect.Worker == jobs.DisconnectStop && s.Grace.D() > c.w.shape.ttl/3 {
 		return entropy.Errorf(entropy.CodeInvalid, "a grace of %s is over a third of the lease's %s", s.Grace, c.w.shape.ttl)
 	}
 	return nil

@@ -5,13 +5,15 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // session holds one worker's state in the control plane.
 type session struct {
 	c      *control
 	id     entropy.WorkerID
-	worker *entropy.Worker // as committed
+	worker *jobs.Worker // as committed
 
 	busy  bool // a change is under way
 	queue []func(release func())
@@ -19,13 +21,13 @@ type session struct {
 	beatSeq uint64
 	heard   time.Duration // the value of control.listening() at the worker's last contact
 	met     bool          // heard from since the control plane started
-	stops   []entropy.StopDirective
+	stops   []jobs.StopDirective
 	claim   *openClaim
 	early   []func() // claims that came before the first sign of life
 }
 
 func newSession(c *control, id entropy.WorkerID) *session {
-	return &session{c: c, id: id, worker: &entropy.Worker{ID: id}}
+	return &session{c: c, id: id, worker: &jobs.Worker{ID: id}}
 }
 
 // check returns CodeStale for an incarnation that is not the newest.
@@ -38,9 +40,9 @@ func (s *session) check(incarnation uint64) error {
 
 // stop asks the worker, with the answer to its next heartbeat, to end an assignment.
 func (s *session) stop(id entropy.AssignmentID, why entropy.Reason) {
-	is := func(d entropy.StopDirective) bool { return d.AssignmentID == id }
+	is := func(d jobs.StopDirective) bool { return d.AssignmentID == id }
 	if !slices.ContainsFunc(s.stops, is) {
-		s.stops = append(s.stops, entropy.StopDirective{AssignmentID: id, Reason: why})
+		s.stops = append(s.stops, jobs.StopDirective{AssignmentID: id, Reason: why})
 	}
 }
 
@@ -62,7 +64,7 @@ func (s *session) exclusively(f func(release func())) {
 }
 
 // append makes worker events durable. If done receives an error, nothing was recorded.
-func (s *session) append(events []entropy.WorkerEvent, done func(error)) {
+func (s *session) append(events []jobs.WorkerEvent, done func(error)) {
 	if len(events) == 0 {
 		done(nil)
 		return
@@ -74,7 +76,7 @@ func (s *session) append(events []entropy.WorkerEvent, done func(error)) {
 			return
 		}
 	}
-	s.c.journal.append(&change{entity: entropy.Entity(entropy.KindWorker, string(s.id)), wkEvents: events, worker: next, done: func() {
+	s.c.journal.append(&change{entity: core.Entity(core.KindWorker, string(s.id)), wkEvents: events, worker: next, done: func() {
 		s.worker = next
 		s.c.planner.SetWorker(next)
 		s.c.wantMatch()
@@ -92,7 +94,7 @@ func (s *session) mark(event, reason string) {
 }
 
 // onBeat answers a heartbeat. It never waits for the journal.
-func (s *session) onBeat(h *entropy.Heartbeat) (*entropy.HeartbeatReply, error) {
+func (s *session) onBeat(h *jobs.Heartbeat) (*jobs.HeartbeatReply, error) {
 	stale := s.c.w.mutant(StaleHeartbeat)
 	if err := s.check(h.Incarnation); err != nil && !stale {
 		return nil, err
@@ -109,20 +111,20 @@ func (s *session) onBeat(h *entropy.Heartbeat) (*entropy.HeartbeatReply, error) 
 		named[held.AssignmentID] = true
 		s.c.renew(s, held)
 	}
-	s.stops = slices.DeleteFunc(s.stops, func(d entropy.StopDirective) bool { return !named[d.AssignmentID] })
-	if s.worker.State == entropy.WorkerLost {
-		s.mark(entropy.WorkerReturned, "")
+	s.stops = slices.DeleteFunc(s.stops, func(d jobs.StopDirective) bool { return !named[d.AssignmentID] })
+	if s.worker.State == jobs.WorkerLost {
+		s.mark(jobs.WorkerReturned, "")
 	}
 	s.releaseEarly()
 	return s.beatReply(), nil
 }
 
-func (s *session) beatReply() *entropy.HeartbeatReply {
+func (s *session) beatReply() *jobs.HeartbeatReply {
 	deduct := s.overlooked()
 	if deduct > 0 {
 		s.c.w.tally[ShortTrust]++
 	}
-	return &entropy.HeartbeatReply{Directives: entropy.Directives{Stop: slices.Clone(s.stops)}, Deduct: entropy.Duration(deduct)}
+	return &jobs.HeartbeatReply{Directives: jobs.Directives{Stop: slices.Clone(s.stops)}, Deduct: entropy.Duration(deduct)}
 }
 
 // onHeard records that the worker was heard. After a long silence the time is saved immediately, ahead of the periodic
@@ -161,7 +163,7 @@ func (s *session) releaseEarly() {
 }
 
 // onRegister registers an agent process and reconciles its inventory.
-func (s *session) onRegister(r *entropy.Registration, reply func(any, error)) {
+func (s *session) onRegister(r *jobs.Registration, reply func(any, error)) {
 	s.exclusively(func(release func()) {
 		answer := func(v any, err error) {
 			reply(v, err)
@@ -195,20 +197,20 @@ func (s *session) onRegister(r *entropy.Registration, reply func(any, error)) {
 			}
 			s.releaseEarly()
 			inc := s.worker.Incarnation
-			s.reconcile(r.Inventory, rebooted, unproven, func(held []entropy.HeldVerdict, err error) {
+			s.reconcile(r.Inventory, rebooted, unproven, func(held []jobs.HeldVerdict, err error) {
 				if err != nil { // only partly recorded; a retry finishes the rest
 					answer(nil, err)
 					return
 				}
-				answer(&entropy.Registered{WorkerID: s.id, Incarnation: inc, Held: held}, nil)
+				answer(&jobs.Registered{WorkerID: s.id, Incarnation: inc, Held: held}, nil)
 			})
 		})
 	})
 }
 
 // reconcile compares an agent's inventory with the journal, and ends the assignments that the agent no longer has.
-func (s *session) reconcile(inventory []entropy.Held, rebooted, unproven bool, then func([]entropy.HeldVerdict, error)) {
-	verdicts := make([]entropy.HeldVerdict, len(inventory))
+func (s *session) reconcile(inventory []entropy.Held, rebooted, unproven bool, then func([]jobs.HeldVerdict, error)) {
+	verdicts := make([]jobs.HeldVerdict, len(inventory))
 	open, failed := 1, error(nil)
 	closed := func(err error) {
 		if err != nil && retryable(err) {
@@ -221,21 +223,21 @@ func (s *session) reconcile(inventory []entropy.Held, rebooted, unproven bool, t
 	has := make(map[entropy.AssignmentID]bool, len(inventory))
 	for i, h := range inventory {
 		has[h.AssignmentID] = true
-		verdicts[i] = entropy.HeldVerdict{AssignmentID: h.AssignmentID, Verdict: entropy.VerdictReport}
+		verdicts[i] = jobs.HeldVerdict{AssignmentID: h.AssignmentID, Verdict: jobs.VerdictReport}
 		if !h.Spooled {
 			open++
-			s.c.reattach(s, h, func(v entropy.Verdict, stop entropy.Reason, err error) {
+			s.c.reattach(s, h, func(v jobs.Verdict, stop entropy.Reason, err error) {
 				verdicts[i].Verdict = v
 				closed(err)
 			})
 		}
 	}
-	end := entropy.EndLease{Cause: entropy.CauseForgotten, Before: s.worker.Incarnation, Unproven: unproven}
+	end := jobs.EndLease{Cause: jobs.CauseForgotten, Before: s.worker.Incarnation, Unproven: unproven}
 	if s.c.w.mutant(RegisterTwice) {
 		end.Before = 0
 	}
 	if rebooted {
-		end.Cause, end.Uncounted = entropy.CauseRebooted, s.c.outage(s.id)
+		end.Cause, end.Uncounted = jobs.CauseRebooted, s.c.outage(s.id)
 	}
 	for _, a := range s.c.order {
 		for _, id := range s.openAssignments(a.job) {
@@ -244,7 +246,7 @@ func (s *session) reconcile(inventory []entropy.Held, rebooted, unproven bool, t
 			}
 			open++
 			end.AssignmentID = id
-			s.c.exec(byControl, a.id, end, func(d entropy.Decision, err error) {
+			s.c.exec(byControl, a.id, end, func(d jobs.Decision, err error) {
 				if err == nil && rebooted && !d.Repeat {
 					s.c.w.tally[HostRebooted]++
 				}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // This file generates and assigns multi-node jobs. Histories without such jobs consume no random numbers here, so
@@ -53,7 +54,7 @@ func (w *world) drawNodes(s *entropy.JobSpec) {
 	s.Nodes = n
 	places := 0
 	for _, wk := range w.workers {
-		places += (&entropy.Worker{Labels: wk.labels, Resources: wk.resources, Slots: wk.slots}).Places(s)
+		places += (&jobs.Worker{Labels: wk.labels, Resources: wk.resources, Slots: wk.slots}).Places(s)
 	}
 	if w.shape.gates {
 		places-- // the slot that is kept for more urgent jobs
@@ -66,7 +67,7 @@ func (w *world) drawNodes(s *entropy.JobSpec) {
 	if w.chance(.5) {
 		n.Least = 1 + w.rng.IntN(n.Most)
 	}
-	s.Disconnect = entropy.Disconnect{Worker: entropy.DisconnectStop}
+	s.Disconnect = entropy.Disconnect{Worker: jobs.DisconnectStop}
 	// A worker sends SIGTERM one grace period before the lease would expire. Keep the grace period short enough for the
 	// next heartbeat to renew the lease first. Otherwise, with the shortest leases, some member would always be
 	// stopped.
@@ -104,7 +105,7 @@ func (c *control) offerSeveral() {
 // grantSeveral assigns all members of a job and adds them to the replies to their workers' claims.
 func (c *control) grantSeveral(x *planner.Several) {
 	id := c.newAssignment()
-	members := make([]entropy.JobMember, len(x.Places))
+	members := make([]jobs.JobMember, len(x.Places))
 	claims := make(map[entropy.WorkerID]*openClaim, len(x.Places))
 	var parts []*session
 	for i, p := range x.Places {
@@ -113,14 +114,14 @@ func (c *control) grantSeveral(x *planner.Several) {
 			claims[s.id], parts = s.claim, append(parts, s)
 			s.claim.granting++
 		}
-		members[i] = entropy.JobMember{AssignmentID: entropy.MemberAssignment(id, i), WorkerID: s.id, Incarnation: s.worker.Incarnation,
+		members[i] = jobs.JobMember{AssignmentID: jobs.MemberAssignment(id, i), WorkerID: s.id, Incarnation: s.worker.Incarnation,
 			ClaimSeq: s.claim.seq, Resources: p.Resources, GPUs: p.GPUs}
 	}
 	c.jobs[x.ID].granting = true
 	first := &members[0]
-	cmd := entropy.Assign{AssignmentID: id, WorkerID: first.WorkerID, Incarnation: first.Incarnation, ClaimSeq: first.ClaimSeq,
+	cmd := jobs.Assign{AssignmentID: id, WorkerID: first.WorkerID, Incarnation: first.Incarnation, ClaimSeq: first.ClaimSeq,
 		TTL: c.w.shape.ttl, Resources: first.Resources, GPUs: first.GPUs, Members: members}
-	c.exec(byControl, x.ID, cmd, func(_ entropy.Decision, err error) {
+	c.exec(byControl, x.ID, cmd, func(_ jobs.Decision, err error) {
 		c.offered(c.jobs[x.ID], err)
 		for _, s := range parts {
 			c.granted(s, claims[s.id], c.jobs[x.ID].job, id, err)
@@ -135,8 +136,8 @@ func (c *control) grow() {
 		return
 	}
 	for _, g := range p.Growths(c.now()) {
-		cmd := entropy.Preempt{AssignmentID: g.Assignment, Message: "to go on with more hosts", Grow: true}
-		c.exec(byControl, g.Job, cmd, func(d entropy.Decision, err error) {
+		cmd := jobs.Preempt{AssignmentID: g.Assignment, Message: "to go on with more hosts", Grow: true}
+		c.exec(byControl, g.Job, cmd, func(d jobs.Decision, err error) {
 			if err == nil && !d.Repeat {
 				c.w.tally[Grown]++
 			}
@@ -155,8 +156,8 @@ func (c *control) onSave(s *session, m *saveRequest, reply func(any, error)) {
 		reply(nil, err)
 		return
 	}
-	cmd := entropy.SaveCheckpoint{AssignmentID: m.held.AssignmentID, WorkerID: s.id, Seq: 1, Manifest: entropy.CheckpointPart{SHA256: strings.Repeat("0", 64)}}
-	c.exec(string(s.id), m.held.JobID, cmd, func(_ entropy.Decision, err error) { reply(nil, err) })
+	cmd := jobs.SaveCheckpoint{AssignmentID: m.held.AssignmentID, WorkerID: s.id, Seq: 1, Manifest: jobs.CheckpointPart{SHA256: strings.Repeat("0", 64)}}
+	c.exec(string(s.id), m.held.JobID, cmd, func(_ jobs.Decision, err error) { reply(nil, err) })
 }
 
 // saves makes a job's first member report one checkpoint, halfway through its run.

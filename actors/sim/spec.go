@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // drawSpec returns a random spec for job number i.
@@ -21,10 +22,10 @@ func (w *world) drawSpec(i int) entropy.JobSpec {
 		return s
 	}
 	if w.chance(w.shape.stop) {
-		s.Disconnect.Worker = entropy.DisconnectStop
+		s.Disconnect.Worker = jobs.DisconnectStop
 	}
 	if w.chance(w.shape.discard) {
-		s.Disconnect.LateResult = entropy.LateDiscard
+		s.Disconnect.LateResult = jobs.LateDiscard
 	}
 	if w.chance(.2) {
 		s.Disconnect.ReassignAfter = entropy.Duration(w.between(0, 3*w.shape.ttl))
@@ -57,7 +58,7 @@ func (w *world) drawPlace(s *entropy.JobSpec) {
 		s.Require = map[string]string{"zone": "a"}
 	}
 	if w.chance(w.shape.keyed) {
-		s.ConcurrencyKey, s.Disconnect.Worker = "k"+strconv.Itoa(w.rng.IntN(3)), entropy.DisconnectStop
+		s.ConcurrencyKey, s.Disconnect.Worker = "k"+strconv.Itoa(w.rng.IntN(3)), jobs.DisconnectStop
 	}
 	if !w.chance(w.shape.needy) {
 		return
@@ -66,11 +67,11 @@ func (w *world) drawPlace(s *entropy.JobSpec) {
 	case 0:
 		s.Resources = entropy.Resources{entropy.ResourceCPU: entropy.Amount(500 * (1 + w.rng.IntN(4)))}
 	case 1:
-		s.Resources = entropy.Resources{entropy.ResourceGPU: entropy.Amount(250 * (1 + w.rng.IntN(4)))}
+		s.Resources = entropy.Resources{jobs.ResourceGPU: entropy.Amount(250 * (1 + w.rng.IntN(4)))}
 	case 2: // only every second worker has two GPUs
-		s.Resources, s.Require = entropy.Resources{entropy.ResourceGPU: 2 * entropy.Unit}, nil
+		s.Resources, s.Require = entropy.Resources{jobs.ResourceGPU: 2 * entropy.Unit}, nil
 	case 3:
-		s.AnyOf = []entropy.Need{{Resources: entropy.Resources{entropy.ResourceGPU: entropy.Unit}},
+		s.AnyOf = []entropy.Need{{Resources: entropy.Resources{jobs.ResourceGPU: entropy.Unit}},
 			{Resources: entropy.Resources{entropy.ResourceCPU: 2 * entropy.Unit}}}
 	}
 }
@@ -102,7 +103,7 @@ func (w *world) drawAfter(s *entropy.JobSpec, i int) {
 	for range 1 + w.rng.IntN(min(i, 3)) {
 		d := entropy.Dependency{Job: entropy.JobID("j" + strconv.Itoa(1+w.rng.IntN(i)))}
 		if w.chance(.4) {
-			d.On = entropy.OnEnd
+			d.On = jobs.OnEnd
 		}
 		s.After = append(s.After, d)
 	}

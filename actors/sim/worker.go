@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/simgrant"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/actorslots"
 )
 
@@ -22,7 +23,7 @@ type worker struct {
 	labels    map[string]string
 	resources entropy.Resources
 	hostname  string
-	origin    entropy.WorkerOrigin
+	origin    jobs.WorkerOrigin
 
 	stranger bool // a clone that does not look like a reboot of its original
 	named    bool // a clone that was admitted
@@ -41,7 +42,7 @@ type worker struct {
 	started map[entropy.AssignmentID]bool // the assignments that were ever started; survives a reboot
 
 	grants   simgrant.Queue
-	recalled uint64 // see entropy.Directives.Recall
+	recalled uint64 // see jobs.Directives.Recall
 }
 
 // run is one execution of an assignment on a worker.
@@ -53,7 +54,7 @@ type run struct {
 	started   time.Duration
 	trust     time.Duration // the lease can be relied on until then
 	resources entropy.Resources
-	gpus      []entropy.GPUShare
+	gpus      []jobs.GPUShare
 	exits     time.Duration // when it ends by itself
 	stopping  entropy.Reason
 	over      bool
@@ -61,7 +62,7 @@ type run struct {
 
 // entry is a result in the spool.
 type entry struct {
-	completion entropy.Completion
+	completion jobs.Completion
 	durable    bool
 	sending    bool
 	at         time.Duration // creation time, later replaced by the sync time
@@ -73,14 +74,14 @@ func (w *world) buildWorkers() {
 		id := entropy.WorkerID(fmt.Sprintf("w%d", i+1))
 		wk := &worker{w: w, id: id, link: link{Link: simnet.Link{Name: string(id)}, session: id}, slots: 1 + w.rng.IntN(w.shape.slots),
 			labels: map[string]string{"zone": []string{"a", "b"}[i%2]}, spoolID: w.name("spool"), started: make(map[entropy.AssignmentID]bool)}
-		wk.resources = entropy.Resources{entropy.ResourceCPU: 4 * entropy.Unit, entropy.ResourceGPU: entropy.Amount(2-i%2) * entropy.Unit}
+		wk.resources = entropy.Resources{entropy.ResourceCPU: 4 * entropy.Unit, jobs.ResourceGPU: entropy.Amount(2-i%2) * entropy.Unit}
 		if w.shape.several > 0 {
-			wk.labels[entropy.LabelNodes] = "yes"
+			wk.labels[jobs.LabelNodes] = "yes"
 		}
 		if i%2 == 0 { // no job of a history may use it
 			wk.labels[actorslots.Label] = "1"
 		}
-		wk.hostname, wk.origin = string(id), entropy.WorkerOrigin{Inode: "1"}
+		wk.hostname, wk.origin = string(id), jobs.WorkerOrigin{Inode: "1"}
 		wk.link.host = wk
 		w.workers = append(w.workers, wk)
 	}
@@ -199,7 +200,7 @@ func (wk *worker) suspend(d time.Duration) {
 	w.tally[WorkerSuspended]++
 	wk.frozenFrom, wk.frozenUntil = w.now, w.now+d
 	for _, r := range wk.runs {
-		if r.spec.Disconnect.Worker == entropy.DisconnectStop && r.trust < wk.frozenUntil {
+		if r.spec.Disconnect.Worker == jobs.DisconnectStop && r.trust < wk.frozenUntil {
 			w.tally[SuspendedPastTrust]++
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 const (
@@ -38,7 +39,7 @@ type station struct {
 }
 
 type order struct {
-	entropy.TunnelOrder
+	jobs.TunnelOrder
 	sentAt time.Time // when it was last sent to the worker
 	conn   chan io.ReadWriteCloser
 }
@@ -72,7 +73,7 @@ func (b *Broker) Waiting(w entropy.WorkerID) bool {
 }
 
 // Open requests a tunnel from a worker and returns the client's end.
-func (b *Broker) Open(ctx context.Context, w entropy.WorkerID, o entropy.TunnelOrder) (io.ReadWriteCloser, error) {
+func (b *Broker) Open(ctx context.Context, w entropy.WorkerID, o jobs.TunnelOrder) (io.ReadWriteCloser, error) {
 	o.ID = entropy.NewID()
 	mine := &order{TunnelOrder: o, conn: make(chan io.ReadWriteCloser, 1)}
 	b.mu.Lock()
@@ -122,7 +123,7 @@ func (b *Broker) remove(w entropy.WorkerID, id string) *order {
 }
 
 // Orders returns a worker's new orders and those due for a resend. It blocks for up to wait if there are none.
-func (b *Broker) Orders(ctx context.Context, w entropy.WorkerID, wait time.Duration) []entropy.TunnelOrder {
+func (b *Broker) Orders(ctx context.Context, w entropy.WorkerID, wait time.Duration) []jobs.TunnelOrder {
 	over := time.NewTimer(wait)
 	defer over.Stop()
 	for {
@@ -141,17 +142,17 @@ func (b *Broker) Orders(ctx context.Context, w entropy.WorkerID, wait time.Durat
 		case <-repeat.C:
 		case <-over.C:
 			repeat.Stop()
-			return []entropy.TunnelOrder{}
+			return []jobs.TunnelOrder{}
 		case <-ctx.Done():
 			repeat.Stop()
-			return []entropy.TunnelOrder{}
+			return []jobs.TunnelOrder{}
 		}
 		repeat.Stop()
 	}
 }
 
 // due returns the orders to send now, and the time until the next resend. The caller holds the lock.
-func (s *station) due(now time.Time) (list []entropy.TunnelOrder, next time.Duration) {
+func (s *station) due(now time.Time) (list []jobs.TunnelOrder, next time.Duration) {
 	next = time.Hour
 	for _, o := range s.orders {
 		if rest := resendInterval - now.Sub(o.sentAt); !o.sentAt.IsZero() && rest > 0 {

@@ -7,19 +7,20 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // A polling worker gets a tunnel order at once, and gets it again if it does not answer. No other worker can answer that order.
 func TestBrokerJoinsBothSides(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New()
-		told := make(chan []entropy.TunnelOrder)
+		told := make(chan []jobs.TunnelOrder)
 		go func() { told <- b.Orders(t.Context(), "w", time.Minute) }()
 		synctest.Wait()
 		began := time.Now()
 		got := make(chan string)
 		go func() {
-			conn, err := b.Open(t.Context(), "w", entropy.TunnelOrder{JobID: "j", Port: 8888})
+			conn, err := b.Open(t.Context(), "w", jobs.TunnelOrder{JobID: "j", Port: 8888})
 			if err != nil {
 				got <- err.Error()
 				return
@@ -57,7 +58,7 @@ func TestBrokerJoinsBothSides(t *testing.T) {
 func TestBrokerGivesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, began := New(), time.Now()
-		_, err := b.Open(t.Context(), "w", entropy.TunnelOrder{JobID: "j"})
+		_, err := b.Open(t.Context(), "w", jobs.TunnelOrder{JobID: "j"})
 		if entropy.ErrorCode(err) != entropy.CodeUnavailable || time.Since(began) != answerTimeout {
 			t.Errorf("after %s: %v", time.Since(began), err)
 		}

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
@@ -36,8 +37,8 @@ type accepting struct {
 }
 
 type acceptingFile struct {
-	Place      string             `json:"place"`
-	Assignment entropy.Assignment `json:"assignment"`
+	Place      string          `json:"place"`
+	Assignment jobs.Assignment `json:"assignment"`
 }
 
 // placeOf returns the Place of a valid file with the given name.
@@ -49,19 +50,19 @@ func (c *accepting) placeOf(name string) string {
 }
 
 // note records an assignment that is about to be ACKed, if it needs that.
-func (c *accepting) note(a *entropy.Assignment) {
+func (c *accepting) note(a *jobs.Assignment) {
 	if a.Spec.Retry.NoRetry && a.Spec.Handler == "" {
 		c.write(string(a.AssignmentID), a, os.WriteFile)
 	}
 }
 
 // noteFetch records an assignment that is about to be ACKed during its download.
-func (c *accepting) noteFetch(a *entropy.Assignment) {
+func (c *accepting) noteFetch(a *jobs.Assignment) {
 	c.write(string(a.AssignmentID)+fetchSuffix, a, atomicfile.Write)
 }
 
 // write writes a file. The job still runs if that fails.
-func (c *accepting) write(name string, a *entropy.Assignment, write func(string, []byte, fs.FileMode) error) {
+func (c *accepting) write(name string, a *jobs.Assignment, write func(string, []byte, fs.FileMode) error) {
 	c.names.Store(name, true)
 	b, err := json.Marshal(acceptingFile{c.placeOf(name), *a})
 	if err == nil {
@@ -96,8 +97,8 @@ func (c *accepting) forget(id entropy.AssignmentID) {
 }
 
 // load returns the assignments that have a valid file, and removes the other files.
-func (c *accepting) load() map[entropy.AssignmentID]entropy.Assignment {
-	found := map[entropy.AssignmentID]entropy.Assignment{}
+func (c *accepting) load() map[entropy.AssignmentID]jobs.Assignment {
+	found := map[entropy.AssignmentID]jobs.Assignment{}
 	files, _ := os.ReadDir(c.dir) // on most workers the directory does not exist
 	for _, e := range files {
 		var f acceptingFile
@@ -121,7 +122,7 @@ func (n *Node) adoptUnstarted() {
 	for id, a := range c.load() {
 		if n.slots.has(id) || n.out.replaying(id) || n.executorFor(&a) == nil {
 			c.forget(id)
-		} else if fresh, _ := n.slots.reserve([]entropy.Assignment{a}); len(fresh) == 0 { // its GPUs are in use
+		} else if fresh, _ := n.slots.reserve([]jobs.Assignment{a}); len(fresh) == 0 { // its GPUs are in use
 			n.slots.release(id)
 			c.forget(id)
 		} else {

@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/homes"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -108,7 +109,7 @@ func newAccounts(value string) (*accounts, error) {
 }
 
 // of returns the account that a job runs as.
-func (a *accounts) of(job *entropy.Assignment) runas.Account {
+func (a *accounts) of(job *jobs.Assignment) runas.Account {
 	switch a.who {
 	case RunAsWorker:
 		return runas.Account{}
@@ -133,7 +134,7 @@ func (a *accounts) of(job *entropy.Assignment) runas.Account {
 
 // loginOf returns the login that a job runs as with RunAsLoginAccount, or the zero Account. An account whose shell
 // refuses logins is none, and neither is another user's lasting account.
-func (a *accounts) loginOf(job *entropy.Assignment) runas.Account {
+func (a *accounts) loginOf(job *jobs.Assignment) runas.Account {
 	if a.who != RunAsLoginAccount {
 		return runas.Account{}
 	}
@@ -145,7 +146,7 @@ func (a *accounts) loginOf(job *entropy.Assignment) runas.Account {
 }
 
 // whyNotLogin explains which account a job has, for a message about its permissions.
-func (a *accounts) whyNotLogin(job *entropy.Assignment) string {
+func (a *accounts) whyNotLogin(job *jobs.Assignment) string {
 	name, owned := rights.User(job.Submitter)
 	switch as := a.of(job); {
 	case a.who != RunAsLoginAccount && a.who != RunAsSubmitter:
@@ -192,7 +193,7 @@ func (a *accounts) lookUp(submitter string) cachedAccount {
 }
 
 // equivalentTo returns an account with the same permissions as the one that the job will run as.
-func (a *accounts) equivalentTo(job *entropy.Assignment) runas.Account {
+func (a *accounts) equivalentTo(job *jobs.Assignment) runas.Account {
 	as := a.of(job)
 	if as.Own {
 		_, last, err := runas.Range()
@@ -205,7 +206,7 @@ func (a *accounts) equivalentTo(job *entropy.Assignment) runas.Account {
 }
 
 // accountOf returns the account for a starting job, including the groups needed to access its GPUs.
-func (n *Node) accountOf(a *entropy.Assignment) runas.Account {
+func (n *Node) accountOf(a *jobs.Assignment) runas.Account {
 	as := n.accounts.of(a)
 	if as.Worker() || a.Spec.Handler != "" {
 		return runas.Account{}

@@ -50,7 +50,7 @@ func (n *Node) openHomes(previous string) (err error) {
 
 // admit returns an error if a command needs a lasting account that it cannot have here. The error is transient, so the
 // job waits for another worker or for the administrator.
-func (a *accounts) admit(job *entropy.Assignment, worker entropy.WorkerID) error {
+func (a *accounts) admit(job *jobs.Assignment, worker entropy.WorkerID) error {
 	if a.homes == nil || job.Spec.Handler != "" || a.loginOf(job).UID != 0 {
 		return nil
 	}
@@ -70,7 +70,7 @@ func (a *accounts) admit(job *entropy.Assignment, worker entropy.WorkerID) error
 }
 
 // useHome notes that a job is about to start, and returns any news about its home directory.
-func (a *accounts) useHome(job *entropy.Assignment) string {
+func (a *accounts) useHome(job *jobs.Assignment) string {
 	if a.homes == nil || job.Account == nil {
 		return ""
 	}

@@ -13,11 +13,12 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/serverlist"
 )
 
 // inTree reports whether an assignment is for an actor or for a descendant of an actor.
-func inTree(a *entropy.Assignment) bool { return a.Spec.Actor || len(a.Ancestors) > 0 }
+func inTree(a *jobs.Assignment) bool { return a.Spec.Actor || len(a.Ancestors) > 0 }
 
 // actorsWithout returns the actor jobs on the executor ex that have not been told the control plane's current URLs. The
 // servers argument lists those URLs, separated by commas.
@@ -75,24 +76,24 @@ func (r *remote) writeServers(ctx context.Context, id entropy.AssignmentID, serv
 
 // addActorVariables adds the control plane's URLs and the parent's ID to an actor's secrets, which already
 // contain its token.
-func (n *Node) addActorVariables(a *entropy.Assignment, values map[string][]byte) error {
+func (n *Node) addActorVariables(a *jobs.Assignment, values map[string][]byte) error {
 	switch {
 	case !a.Spec.Actor:
 		return nil
-	case n.conf.Server == nil || values[entropy.EnvToken] == nil:
+	case n.conf.Server == nil || values[jobs.EnvToken] == nil:
 		return entropy.Errorf(entropy.CodeInvalid, "this worker cannot give the actor a token and the address of the control plane")
 	}
-	servers := withPair(n.conf.Server(), strings.Fields(string(values[entropy.EnvServer])))
+	servers := withPair(n.conf.Server(), strings.Fields(string(values[jobs.EnvServer])))
 	n.slots.noteServers(a.AssignmentID, servers)
-	values[entropy.EnvServer], values[entropy.EnvParentID] = []byte(servers), []byte{}
+	values[jobs.EnvServer], values[jobs.EnvParentID] = []byte(servers), []byte{}
 	if depth := len(a.Ancestors); depth > 0 {
-		values[entropy.EnvParentID] = []byte(a.Ancestors[depth-1])
+		values[jobs.EnvParentID] = []byte(a.Ancestors[depth-1])
 	}
 	return nil
 }
 
 // withPair adds the addresses of a failover pair of control planes to servers, a comma-separated list of URLs. This is
-// needed for earlier releases, which do not announce the pair in [entropy.HeaderPlanes]. The list is extended only if
+// needed for earlier releases, which do not announce the pair in [service.HeaderPlanes]. The list is extended only if
 // it is a single https URL, because TLS proves that an added address belongs to this cluster.
 func withPair(servers string, addresses []string) string {
 	host, secure := strings.CutPrefix(servers, "https://")
@@ -107,7 +108,7 @@ func withPair(servers string, addresses []string) string {
 }
 
 // answerSignal sends a job the signal that the order names, and writes the outcome to conn.
-func (n *Node) answerSignal(ctx context.Context, conn io.WriteCloser, o *entropy.TunnelOrder) {
+func (n *Node) answerSignal(ctx context.Context, conn io.WriteCloser, o *jobs.TunnelOrder) {
 	defer conn.Close()
 	sent, err := n.exec.signal(ctx, supervisor.Signal{AssignmentID: o.AssignmentID, Name: o.Signal, Steps: o.Steps})
 	switch {

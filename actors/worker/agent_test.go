@@ -12,12 +12,13 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // startAgent runs the worker "w" in another process, and returns a function that kills it with SIGKILL. That agent can
 // take jobs and renew their leases, but it can deliver and return nothing.
-func startAgent(t *testing.T, s entropy.WorkerService, state, containerRuntime string) (kill func()) {
+func startAgent(t *testing.T, s service.WorkerService, state, containerRuntime string) (kill func()) {
 	t.Helper()
 	mux := http.NewServeMux()
 	mux.Handle("/register", serveCall(s.Register))
@@ -58,23 +59,23 @@ type parentLink struct {
 	url string
 }
 
-func (p parentLink) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
-	return postCall[entropy.Registered](ctx, p.url+"/register", r)
+func (p parentLink) Register(ctx context.Context, r jobs.Registration) (jobs.Registered, error) {
+	return postCall[jobs.Registered](ctx, p.url+"/register", r)
 }
 
-func (p parentLink) Claim(ctx context.Context, r entropy.ClaimRequest) (entropy.ClaimReply, error) {
-	return postCall[entropy.ClaimReply](ctx, p.url+"/claim", r)
+func (p parentLink) Claim(ctx context.Context, r jobs.ClaimRequest) (jobs.ClaimReply, error) {
+	return postCall[jobs.ClaimReply](ctx, p.url+"/claim", r)
 }
 
-func (p parentLink) Ack(ctx context.Context, r entropy.AckRequest) ([]entropy.ItemResult, error) {
-	return postCall[[]entropy.ItemResult](ctx, p.url+"/ack", r)
+func (p parentLink) Ack(ctx context.Context, r jobs.AckRequest) ([]jobs.ItemResult, error) {
+	return postCall[[]jobs.ItemResult](ctx, p.url+"/ack", r)
 }
 
-func (p parentLink) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.HeartbeatReply, error) {
-	return postCall[entropy.HeartbeatReply](ctx, p.url+"/heartbeat", h)
+func (p parentLink) Heartbeat(ctx context.Context, h jobs.Heartbeat) (jobs.HeartbeatReply, error) {
+	return postCall[jobs.HeartbeatReply](ctx, p.url+"/heartbeat", h)
 }
 
-func (parentLink) Complete(context.Context, entropy.CompleteRequest) ([]entropy.CompletionReply, error) {
+func (parentLink) Complete(context.Context, jobs.CompleteRequest) ([]jobs.CompletionReply, error) {
 	return nil, errLost
 }
 

@@ -10,24 +10,25 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // attaching is a control plane that counts attachments: small logs and artifacts that a worker sends inside a
 // job's completion instead of uploading them. If the reject field is set, it supplies the reply to them instead.
 type attaching struct {
 	*fabric
-	reject func() (entropy.Verdict, error) // if nil, attachments are stored
-	got    int                             // number of attachments received; guarded by mu
+	reject func() (jobs.Verdict, error) // if nil, attachments are stored
+	got    int                          // number of attachments received; guarded by mu
 }
 
-func (f *attaching) Complete(ctx context.Context, r entropy.CompleteRequest) ([]entropy.CompletionReply, error) {
+func (f *attaching) Complete(ctx context.Context, r jobs.CompleteRequest) ([]jobs.CompletionReply, error) {
 	for _, c := range r.Items {
 		if c.Attached == nil {
 			continue
 		}
 		if f.do(func() { f.got++ }); f.reject != nil {
 			verdict, err := f.reject()
-			return []entropy.CompletionReply{{AssignmentID: c.AssignmentID, Verdict: verdict}}[:min(1, len(verdict))], err
+			return []jobs.CompletionReply{{AssignmentID: c.AssignmentID, Verdict: verdict}}[:min(1, len(verdict))], err
 		}
 	}
 	return f.fabric.Complete(ctx, r)
@@ -37,7 +38,7 @@ func (f *attaching) Complete(ctx context.Context, r entropy.CompleteRequest) ([]
 func TestAttachments(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		reject   func() (entropy.Verdict, error)
+		reject   func() (jobs.Verdict, error)
 		lines    int
 		exit     int
 		attached int
@@ -46,8 +47,8 @@ func TestAttachments(t *testing.T) {
 		"in a log file":   {lines: 2000, attached: 1},
 		"of a failed job": {lines: 1, exit: 3, attached: 1},
 		"too large":       {lines: 20000},
-		"not stored":      {lines: 1, attached: 1, reject: func() (entropy.Verdict, error) { return entropy.VerdictReupload, nil }},
-		"rejected":        {lines: 1, attached: 1, reject: func() (entropy.Verdict, error) { return "", entropy.Errorf(entropy.CodeTooLarge, "no") }},
+		"not stored":      {lines: 1, attached: 1, reject: func() (jobs.Verdict, error) { return jobs.VerdictReupload, nil }},
+		"rejected":        {lines: 1, attached: 1, reject: func() (jobs.Verdict, error) { return "", entropy.Errorf(entropy.CodeTooLarge, "no") }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -69,9 +70,9 @@ func TestAttachments(t *testing.T) {
 	}
 }
 
-func assignments(ids ...string) (as []entropy.Assignment) {
+func assignments(ids ...string) (as []jobs.Assignment) {
 	for _, id := range ids {
-		as = append(as, entropy.Assignment{JobID: entropy.JobID(id), AssignmentID: entropy.AssignmentID(id), AckTimeout: entropy.Duration(2 * time.Second)})
+		as = append(as, jobs.Assignment{JobID: entropy.JobID(id), AssignmentID: entropy.AssignmentID(id), AckTimeout: entropy.Duration(2 * time.Second)})
 	}
 	return as
 }
@@ -84,7 +85,7 @@ func TestSuccessorsTakeVacatedSlots(t *testing.T) {
 	if n := s.lacksAhead(now); n != 0 {
 		t.Errorf("before any job has ended, the worker asks for %d ahead", n)
 	}
-	s.queueAhead(&entropy.ClaimReply{Ahead: assignments("c", "d", "e")}, 3, now)
+	s.queueAhead(&jobs.ClaimReply{Ahead: assignments("c", "d", "e")}, 3, now)
 	if next, _ := s.fillVacated(now); len(next) > 0 || s.free() != 1 {
 		t.Errorf("%v took a slot that no job has left; %d are free", next, s.free())
 	}
@@ -106,15 +107,15 @@ func TestSuccessorsTakeVacatedSlots(t *testing.T) {
 // It rejects every request to prefetch, as an older release would.
 type downgraded struct{ *fabric }
 
-func (f downgraded) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
+func (f downgraded) Register(ctx context.Context, r jobs.Registration) (jobs.Registered, error) {
 	reg, err := f.fabric.Register(ctx, r)
 	reg.Ahead = reg.Incarnation == 1
 	return reg, err
 }
 
-func (f downgraded) Claim(ctx context.Context, r entropy.ClaimRequest) (entropy.ClaimReply, error) {
+func (f downgraded) Claim(ctx context.Context, r jobs.ClaimRequest) (jobs.ClaimReply, error) {
 	if r.Ahead > 0 {
-		return entropy.ClaimReply{}, entropy.Errorf(entropy.CodeInvalid, "ahead: there is no such field")
+		return jobs.ClaimReply{}, entropy.Errorf(entropy.CodeInvalid, "ahead: there is no such field")
 	}
 	return f.fabric.Claim(ctx, r)
 }
@@ -147,7 +148,7 @@ func TestDroppingClaimedJobsEndsTheGathering(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, ex := &Node{slots: newSlots(1)}, lingering{called: make(chan time.Duration, 1)}
 		n.slots.reserve(assignments("a"))
-		n.slots.queueAhead(&entropy.ClaimReply{Ahead: assignments("b")}, 1, time.Now())
+		n.slots.queueAhead(&jobs.ClaimReply{Ahead: assignments("b")}, 1, time.Now())
 		n.slots.vacate([]entropy.AssignmentID{"a"}, time.Now().Add(-time.Millisecond))
 		go func() {
 			if delay := <-ex.called; delay == 0 {

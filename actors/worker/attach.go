@@ -3,9 +3,9 @@ package worker
 import (
 	"io"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/longlog"
 )
 
@@ -60,11 +60,11 @@ func (o *outbox) detach(r *result) {
 }
 
 // readAttachment reads a result's output and artifacts. It returns nil if they cannot be attached.
-func (s *session) readAttachment(r *result) *entropy.Attachment {
+func (s *session) readAttachment(r *result) *jobs.Attachment {
 	if !s.reg.Attachments {
 		return nil
 	}
-	var a entropy.Attachment
+	var a jobs.Attachment
 	var ok bool
 	if a.Stdout, ok = s.readOutput(r, workspace.Stdout, r.exit.Stdout); !ok {
 		return nil

@@ -10,12 +10,13 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/exported"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
-// supportsBatch reports whether the node can run jobs that need [entropy.LabelBatch].
+// supportsBatch reports whether the node can run jobs that need [jobs.LabelBatch].
 func (n *Node) supportsBatch() bool { return n.supervisorHello().Batch }
 
 // supervisorHello returns the supervisor's capabilities, or the zero value if no supervisor is connected.
@@ -33,7 +34,7 @@ func (n *Node) supervisorHello() (hello supervisor.Hello) {
 
 // chooseDirectory makes a job from sbatch or --here run in the submitter's directory if that is accessible, and otherwise
 // in the copy shipped with the job. It returns an error if neither is available.
-func (n *Node) chooseDirectory(a *entropy.Assignment) error {
+func (n *Node) chooseDirectory(a *jobs.Assignment) error {
 	p, mode, ship := dirid.Placement(&a.Spec), dirid.ModeOf(&a.Spec), "sbatch --ship"
 	if a.Spec.Here != nil {
 		ship = "--here --project ."
@@ -74,19 +75,19 @@ func (n *Node) chooseDirectory(a *entropy.Assignment) error {
 
 // followsPredecessors reports whether a job's working directory depends on where earlier jobs or attempts ran.
 // That is the case if the job continues their work, and may run either in the submitter's directory or in a copy of it.
-func followsPredecessors(a *entropy.Assignment) bool {
+func followsPredecessors(a *jobs.Assignment) bool {
 	return dirid.ModeOf(&a.Spec) == dirid.Either && shipped.HasPredecessors(a)
 }
 
 // takeLikePredecessors takes a job that continues the work of earlier jobs or attempts. It runs the job where
 // they left their files: in the submitter's directory, or in a copy of it.
-func (s *session) takeLikePredecessors(a entropy.Assignment) {
+func (s *session) takeLikePredecessors(a jobs.Assignment) {
 	ctx, cancel := context.WithTimeout(s.ctx, acceptBudget(&a))
 	defer cancel()
 	results, err := s.n.jobResults(ctx, &a)
 	start, err := startOf(&results, err)
 	if err != nil {
-		s.refuse([]entropy.Refusal{refusal(&a, err, true)})
+		s.refuse([]jobs.Refusal{refusal(&a, err, true)})
 		return
 	}
 	start = cmp.Or(start, new(shipped.Start))
@@ -104,12 +105,12 @@ func (s *session) takeLikePredecessors(a entropy.Assignment) {
 	if a.AckTimeout /= 2; !p.Copy {
 		a.Spec.Project = nil
 	}
-	s.take([]entropy.Assignment{a})
+	s.take([]jobs.Assignment{a})
 }
 
 // startOf extracts from the control plane's reply the initial state of a shipped directory, which is a batch job's copy
 // of the submitter's directory. It returns nil if the reply has none.
-func startOf(results *entropy.JobResults, err error) (start *shipped.Start, _ error) {
+func startOf(results *jobs.JobResults, err error) (start *shipped.Start, _ error) {
 	if entropy.ErrorCode(err) == entropy.CodeInvalid {
 		return &shipped.Start{Problem: entropy.AsError(err).Message}, nil
 	}
@@ -122,7 +123,7 @@ func startOf(results *entropy.JobResults, err error) (start *shipped.Start, _ er
 // planCopy writes the initial state of a batch job's copy of the submitter's directory to the workspace, where the
 // supervisor reads it. If the files for that state no longer exist, the supervisor fails the job. Refusing the job
 // instead would leave it waiting for another worker.
-func (n *Node) planCopy(a *entropy.Assignment, results *entropy.JobResults, err error) error {
+func (n *Node) planCopy(a *jobs.Assignment, results *jobs.JobResults, err error) error {
 	if !n.supervisorHello().Copies {
 		return err
 	}

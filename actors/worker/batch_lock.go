@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/dirlock"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
@@ -13,7 +14,7 @@ import (
 // checkUnlocked returns an error if another attempt of a job is still running in the submitter's directory. ACKing the
 // new attempt would supersede the running one. As long as no ACK is sent, the running attempt's worker can still get
 // the job back. The time that the check takes is subtracted from a.AckTimeout.
-func (n *Node) checkUnlocked(ctx context.Context, a *entropy.Assignment) error {
+func (n *Node) checkUnlocked(ctx context.Context, a *jobs.Assignment) error {
 	if dirid.ChosenMode(&a.Spec) != dirid.InPlace {
 		return nil
 	}

@@ -7,6 +7,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
@@ -29,7 +31,7 @@ func benchmark(b *testing.B, conf Config, spec entropy.JobSpec) {
 	}
 	defer sys.Close()
 	conf.DataDir, conf.Name, conf.KeyHash = b.TempDir(), "w", keyHash("w")
-	conf.Service = entropy.AsWorker(sys, entropy.Principal{Role: entropy.RoleWorker, Name: "w"})
+	conf.Service = service.AsWorker(sys, core.Principal{Role: core.RoleWorker, Name: "w"})
 	n, err := New(conf)
 	if err != nil {
 		b.Fatal(err)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 )
@@ -14,7 +15,7 @@ import (
 // before the result is reported, and the returned function afterward.
 func (n *Node) cacheResult(r *result) (finish func()) {
 	x := &r.exit
-	if x.Completion.Outcome != entropy.OutcomeSucceeded || len(x.Files) == 0 || onlyPoolResult(x.Completion.Artifacts) {
+	if x.Completion.Outcome != jobs.OutcomeSucceeded || len(x.Files) == 0 || onlyPoolResult(x.Completion.Artifacts) {
 		return func() {}
 	}
 	disposable := n.workspaceOf(r).Path()
@@ -31,8 +32,8 @@ func onlyPoolResult(files []entropy.Artifact) bool {
 
 // cacheChanges adds the large files of a job's delivered changes to the cache, because the next job from that directory
 // ships them. Call it before the workspace is removed, and the returned function afterward.
-func (n *Node) cacheChanges(r *result, v entropy.Verdict) (finish func()) {
-	if v != entropy.VerdictAccepted || r.delivery.Delivery.Problem != "" || len(r.largeChanges) == 0 {
+func (n *Node) cacheChanges(r *result, v jobs.Verdict) (finish func()) {
+	if v != jobs.VerdictAccepted || r.delivery.Delivery.Problem != "" || len(r.largeChanges) == 0 {
 		return func() {}
 	}
 	dir, files := n.workspaceOf(r), r.largeChanges

@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // savingSpec is the spec of a script that saves checkpoints.
@@ -53,7 +54,7 @@ mark one; while [ "$(cat "$ENTROPY_CHECKPOINT_DIR/status" 2>/dev/null)" != "save
 	b := a.next
 	f.awaitDone(t, b)
 	f.do(func() {
-		if out := f.output(b, "stdout"); out != "two" || b.completion.Outcome != entropy.OutcomeSucceeded {
+		if out := f.output(b, "stdout"); out != "two" || b.completion.Outcome != jobs.OutcomeSucceeded {
 			t.Errorf("it printed %q: %+v", out, b.completion)
 		}
 		if note := f.output(b, "stderr"); note != "[entropy: restored checkpoint 2 of attempt 1 (3 bytes)]\n" {
@@ -121,8 +122,8 @@ func TestCheckpointUnreachable(t *testing.T) {
 	f := newFabric(t)
 	f.fault = always("openpart", refused)
 	f.startNode(Config{Exec: true})
-	a := f.submitEdited("a", savingSpec(`true`), func(a *entropy.Assignment) {
-		a.Checkpoints = []entropy.Checkpoint{{Seq: 1, Attempt: 1, Manifest: entropy.CheckpointPart{SHA256: digest(nil), Size: 7}}}
+	a := f.submitEdited("a", savingSpec(`true`), func(a *jobs.Assignment) {
+		a.Checkpoints = []jobs.Checkpoint{{Seq: 1, Attempt: 1, Manifest: jobs.CheckpointPart{SHA256: digest(nil), Size: 7}}}
 	})
 	f.awaitDone(t, a)
 	f.do(func() {
@@ -140,7 +141,7 @@ func TestCheckpointRefused(t *testing.T) {
 	a := f.submit("a", spec)
 	f.awaitDone(t, a)
 	f.do(func() {
-		if a.completion.Outcome != entropy.OutcomeSucceeded || f.output(a, "stdout") != "on\n" || len(a.unsaved) != 1 || !strings.Contains(a.unsaved[0], "symbolic link") {
+		if a.completion.Outcome != jobs.OutcomeSucceeded || f.output(a, "stdout") != "on\n" || len(a.unsaved) != 1 || !strings.Contains(a.unsaved[0], "symbolic link") {
 			t.Errorf("%+v, refusals %q", a.completion, a.unsaved)
 		}
 	})
@@ -244,7 +245,7 @@ func TestMovedDirectoryDelivers(t *testing.T) {
 	f.startNode(Config{Exec: true, DataDir: parent + "/new"})
 	f.awaitDone(t, a)
 	f.do(func() {
-		if a.completion.Outcome != entropy.OutcomeSucceeded || len(a.completion.Artifacts) != 1 {
+		if a.completion.Outcome != jobs.OutcomeSucceeded || len(a.completion.Artifacts) != 1 {
 			t.Errorf("%+v", a.completion)
 		}
 	})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/condition"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -61,7 +62,7 @@ func (s *session) beatWithoutJobs(seq uint64, patience time.Duration, cause erro
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, patience)
 	defer cancel()
-	_, err := s.n.conf.Service.Heartbeat(ctx, entropy.Heartbeat{Incarnation: s.reg.Incarnation, Seq: seq, Unfit: reason, Evacuation: s.n.evac.current()})
+	_, err := s.n.conf.Service.Heartbeat(ctx, jobs.Heartbeat{Incarnation: s.reg.Incarnation, Seq: seq, Unfit: reason, Evacuation: s.n.evac.current()})
 	if err == nil {
 		s.n.noteContact()
 	}

@@ -19,6 +19,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
 	"github.com/entropy-fabric/entropy/actors/worker/device"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/actorslots"
 )
 
@@ -43,7 +46,7 @@ type Config struct {
 	// present). An amount of 0 hides a resource.
 	Resources entropy.Resources
 	// Service is the control plane. Required.
-	Service entropy.WorkerService
+	Service service.WorkerService
 	// Server returns the control plane's comma-separated URLs, which are passed to actors. Nil disables actors.
 	Server func() string
 	// Handlers are the Go handlers offered, by name. A job with a handler goes
@@ -153,7 +156,7 @@ func (c Config) validate() error {
 	if c.DataDir == "" {
 		bad("a data directory is required")
 	}
-	if err := entropy.ValidateID("worker name", string(c.Name)); err != nil {
+	if err := core.ValidateID("worker name", string(c.Name)); err != nil {
 		bad("%w", err)
 	}
 	if c.Service == nil {
@@ -175,15 +178,15 @@ func (c Config) validate() error {
 		bad("invalid setting %q for showing GPUs: must be auto, always or never", c.ShowGPUs)
 	}
 	for name, amount := range c.Resources {
-		if err := entropy.ValidateID("resource", name); err != nil {
+		if err := core.ValidateID("resource", name); err != nil {
 			bad("%w", err)
 		}
-		if amount < 0 || amount > entropy.MaxAmount || name == entropy.ResourceGPU && amount%entropy.Unit != 0 {
+		if amount < 0 || amount > jobs.MaxAmount || name == jobs.ResourceGPU && amount%entropy.Unit != 0 {
 			bad("invalid amount of resource %s: %s; it must not be negative, and GPUs must be a whole number", name, amount)
 		}
 	}
 	for name, h := range c.Handlers {
-		if err := entropy.ValidateID("handler name", name); err != nil {
+		if err := core.ValidateID("handler name", name); err != nil {
 			bad("%w", err)
 		}
 		if h == nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -39,17 +40,17 @@ type result struct {
 	wait      *retry.Backoff // backoff after a "retry" verdict
 	rejected  error          // why the control plane did not take the files that follow its completion
 
-	early         []entropy.Artifact  // the artifacts of a canceled job that were uploaded before its completion
-	outputFollows bool                // the rest of a canceled job's output follows its completion
-	delivery      *entropy.Completion // reports the files that have followed; nil until they are uploaded
-	largeChanges  []entropy.Artifact  // the large files among those, for the cache
+	early         []entropy.Artifact // the artifacts of a canceled job that were uploaded before its completion
+	outputFollows bool               // the rest of a canceled job's output follows its completion
+	delivery      *jobs.Completion   // reports the files that have followed; nil until they are uploaded
+	largeChanges  []entropy.Artifact // the large files among those, for the cache
 
 	refused      *entropy.Artifact // the artifact for which the control plane last had no room
 	changes      changesWait
 	unsavedSince time.Time // when it first had no room for the last checkpoint
 
-	attaches bool                // its output and artifacts are attached to the completion
-	attached *entropy.Attachment // the attachment, loaded only while it is being reported
+	attaches bool             // its output and artifacts are attached to the completion
+	attached *jobs.Attachment // the attachment, loaded only while it is being reported
 
 	// Guarded by outbox.mu.
 	reported  bool               // its completion has a verdict, and its files follow
@@ -191,7 +192,7 @@ func (o *outbox) has(id entropy.AssignmentID) bool {
 
 // awaitResult looks for an undelivered result of an earlier attempt of the assignment's job. It returns a channel that is
 // closed when the control plane has answered that result, or nil if there is none.
-func (o *outbox) awaitResult(a *entropy.Assignment) <-chan struct{} {
+func (o *outbox) awaitResult(a *jobs.Assignment) <-chan struct{} {
 	if a.Attempt <= 1 {
 		return nil
 	}
@@ -336,7 +337,7 @@ func (s *session) complete(batch []*result) (again []*result) {
 	if len(batch) == 0 {
 		return nil
 	}
-	items := make([]entropy.Completion, len(batch))
+	items := make([]jobs.Completion, len(batch))
 	byID := make(map[entropy.AssignmentID]*result, len(batch))
 	for i, r := range batch {
 		items[i] = r.exit.Completion
@@ -355,9 +356,9 @@ func (s *session) complete(batch []*result) (again []*result) {
 		}
 		byID[r.exit.ID()] = r
 	}
-	replies, err := s.n.conf.Service.Complete(s.ctx, entropy.CompleteRequest{Incarnation: s.reg.Incarnation, Items: items})
+	replies, err := s.n.conf.Service.Complete(s.ctx, jobs.CompleteRequest{Incarnation: s.reg.Incarnation, Items: items})
 	var decided []*result
-	var verdicts []entropy.Verdict
+	var verdicts []jobs.Verdict
 	for _, reply := range replies {
 		r := byID[reply.AssignmentID]
 		if r == nil {
@@ -387,8 +388,8 @@ func (s *session) complete(batch []*result) (again []*result) {
 	return again
 }
 
-func final(v entropy.Verdict) bool {
-	return v == entropy.VerdictAccepted || v == entropy.VerdictSuperseded || v == entropy.VerdictRefused
+func final(v jobs.Verdict) bool {
+	return v == jobs.VerdictAccepted || v == jobs.VerdictSuperseded || v == jobs.VerdictRefused
 }
 
 // handleCompleteError handles a failed Complete call, and returns the results to report again. If the control plane
@@ -409,7 +410,7 @@ func (s *session) handleCompleteError(rest []*result, err error) []*result {
 	}
 	if len(rest) == 1 {
 		c := &rest[0].exit.Completion
-		if errors.Is(err, entropy.ErrProxyLimit) && (len(c.Artifacts) > 0 || c.Outcome == entropy.OutcomeSucceeded && len(c.Result) > 0) {
+		if errors.Is(err, entropy.ErrProxyLimit) && (len(c.Artifacts) > 0 || c.Outcome == jobs.OutcomeSucceeded && len(c.Result) > 0) {
 			s.giveUp(rest[0], "its result could not be reported: "+err.Error())
 			return nil
 		}
@@ -423,7 +424,7 @@ func (s *session) handleCompleteError(rest []*result, err error) []*result {
 
 // decide records verdicts in the spools. It returns the results whose verdict could not be recorded; they must be
 // reported again.
-func (s *session) decide(rs []*result, verdicts []entropy.Verdict) (again []*result) {
+func (s *session) decide(rs []*result, verdicts []jobs.Verdict) (again []*result) {
 	for _, ex := range s.n.executors() {
 		var ds []spool.Decision
 		var mine []*result
@@ -459,20 +460,20 @@ func (s *session) count(rs []*result, ds []spool.Decision) {
 	for i, r := range rs {
 		s.n.counters.delivered.Add(1)
 		switch {
-		case ds[i].Verdict == entropy.VerdictSuperseded:
+		case ds[i].Verdict == jobs.VerdictSuperseded:
 			s.n.counters.superseded.Add(1)
-		case ds[i].Verdict == entropy.VerdictAccepted && r.replayed:
+		case ds[i].Verdict == jobs.VerdictAccepted && r.replayed:
 			s.n.counters.replayed.Add(1)
 		}
 	}
 }
 
 // undecided handles a verdict that is not final, so the result stays in the spool.
-func (s *session) undecided(r *result, reply entropy.CompletionReply) {
+func (s *session) undecided(r *result, reply jobs.CompletionReply) {
 	switch reply.Verdict {
-	case entropy.VerdictNotFound:
+	case jobs.VerdictNotFound:
 		s.n.keepUnknown(r)
-	case entropy.VerdictReupload:
+	case jobs.VerdictReupload:
 		s.reupload(r, reply.Missing, reply.Message)
 	default: // retry, or an unknown verdict from a newer control plane
 		if r.wait == nil {
@@ -506,8 +507,8 @@ func (s *session) giveUp(r *result, why string) {
 	x := r.exit
 	x.Files = nil
 	c := &x.Completion
-	if c.Artifacts = nil; c.Outcome == entropy.OutcomeSucceeded || needsFiles(c) && shipped.Saved(&r.exit.Completion) {
-		c.Outcome, c.Reason, c.Message, c.Result = entropy.OutcomeFailed, entropy.ReasonArtifact, handler.Cut(why), nil
+	if c.Artifacts = nil; c.Outcome == jobs.OutcomeSucceeded || needsFiles(c) && shipped.Saved(&r.exit.Completion) {
+		c.Outcome, c.Reason, c.Message, c.Result = jobs.OutcomeFailed, entropy.ReasonArtifact, handler.Cut(why), nil
 	} else {
 		c.Notes = append(slices.Clip(c.Notes), "its artifacts were not kept: "+why)
 	}

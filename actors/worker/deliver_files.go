@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/transfer"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
@@ -56,7 +57,7 @@ func (s *session) stageEarly(r *result) []entropy.Artifact {
 }
 
 // announceFiles changes a result's completion to tell the control plane whether files follow.
-func (s *session) announceFiles(c *entropy.Completion, r *result) {
+func (s *session) announceFiles(c *jobs.Completion, r *result) {
 	x := &r.exit
 	switch {
 	case !s.reg.FilesFollow && x.Changes:
@@ -127,8 +128,8 @@ func (s *session) deliverFilesOf(r *result) error {
 		return err
 	}
 	x := &r.exit
-	c := entropy.Completion{JobID: x.Completion.JobID, AssignmentID: x.ID(), Outcome: x.Completion.Outcome,
-		SpoolID: x.Completion.SpoolID, CompletionSeq: x.Completion.CompletionSeq, Delivery: &entropy.FileDelivery{AssignmentID: x.ID()}}
+	c := jobs.Completion{JobID: x.Completion.JobID, AssignmentID: x.ID(), Outcome: x.Completion.Outcome,
+		SpoolID: x.Completion.SpoolID, CompletionSeq: x.Completion.CompletionSeq, Delivery: &jobs.FileDelivery{AssignmentID: x.ID()}}
 	undeclared.Restore(s.n.workspaceOf(r))
 	problem := r.rejected
 	if problem == nil && over(x) {
@@ -184,7 +185,7 @@ func (s *session) finishCanceled(r *result) (lost []string, _ error) {
 }
 
 // stageChanges uploads a job's changes to its project, and adds them to c.
-func (s *session) stageChanges(r *result, c *entropy.Completion) error {
+func (s *session) stageChanges(r *result, c *jobs.Completion) error {
 	dir := s.n.workspaceOf(r)
 	list, err := undeclared.LoadList(dir)
 	if err != nil {
@@ -202,19 +203,19 @@ func (s *session) stageChanges(r *result, c *entropy.Completion) error {
 // reportFiles sends the completion that delivers a result's files, and records the verdict. Unless the control plane
 // rejects the files, a later call sends the same completion without reading them again.
 func (s *session) reportFiles(r *result) error {
-	replies, err := s.n.conf.Service.Complete(s.ctx, entropy.CompleteRequest{Incarnation: s.reg.Incarnation, Items: []entropy.Completion{*r.delivery}})
+	replies, err := s.n.conf.Service.Complete(s.ctx, jobs.CompleteRequest{Incarnation: s.reg.Incarnation, Items: []jobs.Completion{*r.delivery}})
 	switch code := entropy.ErrorCode(err); {
 	case code == entropy.CodeInvalid || code == entropy.CodeTooLarge:
 		r.delivery, r.rejected = nil, err
 	case len(replies) != 1:
 		s.endIfStale(err)
-	case replies[0].Verdict == entropy.VerdictReupload && r.reuploads < maxReuploads:
+	case replies[0].Verdict == jobs.VerdictReupload && r.reuploads < maxReuploads:
 		r.delivery, r.reuploads = nil, r.reuploads+1
-	case replies[0].Verdict == entropy.VerdictReupload, replies[0].Verdict == entropy.VerdictRefused && r.rejected == nil:
+	case replies[0].Verdict == jobs.VerdictReupload, replies[0].Verdict == jobs.VerdictRefused && r.rejected == nil:
 		r.delivery, r.rejected = nil, errors.New(replies[0].Message)
 	case final(replies[0].Verdict):
 		defer s.n.cacheChanges(r, replies[0].Verdict)()
-		if len(s.decide([]*result{r}, []entropy.Verdict{replies[0].Verdict})) == 0 {
+		if len(s.decide([]*result{r}, []jobs.Verdict{replies[0].Verdict})) == 0 {
 			return nil
 		}
 	}

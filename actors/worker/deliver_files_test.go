@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
@@ -52,7 +53,7 @@ func (f *fabric) inCopyOf(dir string, after ...entropy.JobID) func(*entropy.JobS
 		f.must(err)
 		spec.Here = &entropy.Here{Dir: entropy.Directory{Path: dir}, Copy: true}
 		for _, id := range after {
-			spec.After = append(spec.After, entropy.Dependency{Job: id, On: entropy.OnEnd})
+			spec.After = append(spec.After, entropy.Dependency{Job: id, On: jobs.OnEnd})
 		}
 	}
 }
@@ -133,7 +134,7 @@ func TestDependentsWaitForFilesInTransit(t *testing.T) {
 			if place("a")(&spec); kind == "here" {
 				spec.Here.Copy = false // the worker shares the directory, but must follow the dependency into a copy
 			}
-			b := f.submitEdited("b", spec, func(a *entropy.Assignment) { a.AckTimeout = entropy.Duration(time.Hour) })
+			b := f.submitEdited("b", spec, func(a *jobs.Assignment) { a.AckTimeout = entropy.Duration(time.Hour) })
 			if f.awaitDone(t, b); b.refusal == nil || !b.refusal.Transient || !reasons.TransitWait.In(b.refusal.Message) {
 				t.Fatalf("refusal %+v, completion %+v", b.refusal, b.completion)
 			}

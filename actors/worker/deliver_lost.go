@@ -44,10 +44,10 @@ func (s *session) deliverLostCopy(lost *undeclared.Lost, wait *changesWait) erro
 	if err := s.offerAgain(wait, undeclared.MayWait(lost.KeptAt)); err != nil {
 		return err
 	}
-	files := &entropy.FileDelivery{AssignmentID: lost.Assignment, Recovered: true, Pending: true}
-	c := entropy.Completion{JobID: lost.Job, AssignmentID: lost.Assignment, Outcome: entropy.OutcomeStopped, Delivery: files}
+	files := &jobs.FileDelivery{AssignmentID: lost.Assignment, Recovered: true, Pending: true}
+	c := jobs.Completion{JobID: lost.Job, AssignmentID: lost.Assignment, Outcome: jobs.OutcomeStopped, Delivery: files}
 	verdict := s.reportLost(&c)
-	if verdict == entropy.VerdictAccepted {
+	if verdict == jobs.VerdictAccepted {
 		list := lost.List()
 		problem := s.stagePacked(list.Pack(s.ctx, lost.Files), new(shipped.State), &c, wait)
 		if noRoom(problem) && wait.allowed {
@@ -62,26 +62,26 @@ func (s *session) deliverLostCopy(lost *undeclared.Lost, wait *changesWait) erro
 		}
 		verdict = s.reportLost(&c)
 	}
-	if !final(verdict) && verdict != entropy.VerdictNotFound {
+	if !final(verdict) && verdict != jobs.VerdictNotFound {
 		return errInterrupted
 	}
-	if verdict == entropy.VerdictNotFound { // the attempt's result, if it has one, gets a record of its own
+	if verdict == jobs.VerdictNotFound { // the attempt's result, if it has one, gets a record of its own
 		owner := lost.Owner()
 		s.n.recordUnknown(&jobs.UnknownJob{JobID: lost.Job, AssignmentID: lost.Assignment + "-copy", Outcome: c.Outcome,
 			Name: owner.JobName, Tenant: owner.Tenant, Submitter: owner.Submitter, Directory: lost.Files}, nil)
 	}
-	stored := verdict == entropy.VerdictAccepted && files.Problem == ""
+	stored := verdict == jobs.VerdictAccepted && files.Problem == ""
 	s.n.log.Info("recovered the files of a lost attempt", slog.String("job_id", string(lost.Job)),
 		slog.Bool("stored", stored), slog.String("directory", lost.Files))
 	return lost.Finish(stored)
 }
 
 // reportLost offers or delivers a lost run's files, and returns the verdict.
-func (s *session) reportLost(c *entropy.Completion) entropy.Verdict {
-	replies, err := s.n.conf.Service.Complete(s.ctx, entropy.CompleteRequest{Incarnation: s.reg.Incarnation, Items: []entropy.Completion{*c}})
+func (s *session) reportLost(c *jobs.Completion) jobs.Verdict {
+	replies, err := s.n.conf.Service.Complete(s.ctx, jobs.CompleteRequest{Incarnation: s.reg.Incarnation, Items: []jobs.Completion{*c}})
 	if len(replies) != 1 {
 		s.endIfStale(err)
-		return entropy.VerdictRetry
+		return jobs.VerdictRetry
 	}
 	return replies[0].Verdict
 }

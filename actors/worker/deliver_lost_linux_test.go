@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -25,7 +26,7 @@ import (
 func (f *fabric) awaitRecovered(t *testing.T, a *attempt) {
 	t.Helper()
 	await.Until(t, "the files are recovered", func() bool {
-		return slices.ContainsFunc(f.job(a).Deliveries(), func(d entropy.FileDelivery) bool { return d.Recovered && d.Changes != nil })
+		return slices.ContainsFunc(f.job(a).Deliveries(), func(d jobs.FileDelivery) bool { return d.Recovered && d.Changes != nil })
 	})
 }
 

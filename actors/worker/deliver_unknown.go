@@ -50,7 +50,7 @@ func (n *Node) sweepUnknown(ctx context.Context) {
 		n.out.mu.Lock()
 		r := n.out.parked[j.AssignmentID]
 		n.out.mu.Unlock()
-		if ds := []spool.Decision{{AssignmentID: j.AssignmentID, Verdict: entropy.VerdictNotFound}}; r != nil && r.ex.decide(ctx, ds) == nil {
+		if ds := []spool.Decision{{AssignmentID: j.AssignmentID, Verdict: jobs.VerdictNotFound}}; r != nil && r.ex.decide(ctx, ds) == nil {
 			n.logs.forget(ds)
 			n.saves.forget(ds)
 			n.out.remove([]*result{r})
@@ -64,7 +64,7 @@ func (n *Node) sweepUnknown(ctx context.Context) {
 
 // sendHeartbeat sends a heartbeat in which the unknown jobs are reported instead of held, because they have no lease.
 // It offers them again when the control plane has restarted, perhaps from another backup.
-func (s *session) sendHeartbeat(ctx context.Context, beat *entropy.Heartbeat) (entropy.HeartbeatReply, error) {
+func (s *session) sendHeartbeat(ctx context.Context, beat *jobs.Heartbeat) (jobs.HeartbeatReply, error) {
 	if beat.Unknown = s.n.unknown.Report(); len(beat.Unknown) > 0 {
 		beat.Held = slices.DeleteFunc(slices.Clone(beat.Held), func(h entropy.Held) bool {
 			_, kept := s.n.unknown.Get(h.AssignmentID)

@@ -6,21 +6,22 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // withoutReports is a control plane of a release that refuses Heartbeat.Unknown.
 type withoutReports struct{ overruling }
 
-func (s withoutReports) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.HeartbeatReply, error) {
+func (s withoutReports) Heartbeat(ctx context.Context, h jobs.Heartbeat) (jobs.HeartbeatReply, error) {
 	if len(h.Unknown) > 0 {
-		return entropy.HeartbeatReply{}, entropy.Errorf(entropy.CodeInvalid, "unknown: there is no such field")
+		return jobs.HeartbeatReply{}, entropy.Errorf(entropy.CodeInvalid, "unknown: there is no such field")
 	}
 	return s.overruling.Heartbeat(ctx, h)
 }
 
 func TestAnUnknownResultIsKeptUntilItsDirectoryIsRemoved(t *testing.T) {
 	virtually(t, func(t *testing.T, f *fabric) {
-		service := withoutReports{overruling{f, map[entropy.JobID][]entropy.Verdict{"lost": {entropy.VerdictNotFound}}}}
+		service := withoutReports{overruling{f, map[entropy.JobID][]jobs.Verdict{"lost": {jobs.VerdictNotFound}}}}
 		n := f.startNode(Config{Service: service, Slots: 1, Handlers: map[string]Handler{
 			"plain": func(context.Context, *Run) (any, error) { return "ok", nil }}})
 		f.submit("lost", entropy.JobSpec{Handler: "plain"})
@@ -30,7 +31,7 @@ func TestAnUnknownResultIsKeptUntilItsDirectoryIsRemoved(t *testing.T) {
 			t.Errorf("heartbeats fail: %v", problem)
 		}
 		j := n.unknown.Report()[0]
-		if result, err := os.ReadFile(j.Directory + "/result.json"); string(result) != `"ok"` || j.Tenant != entropy.DefaultTenant {
+		if result, err := os.ReadFile(j.Directory + "/result.json"); string(result) != `"ok"` || j.Tenant != jobs.DefaultTenant {
 			t.Errorf("%+v has the result %s, %v", j, result, err)
 		}
 		if err := os.RemoveAll(j.Directory); err != nil {

@@ -17,48 +17,48 @@ import (
 )
 
 // describe builds the node's registration.
-func (n *Node) describe() entropy.Registration {
+func (n *Node) describe() jobs.Registration {
 	outdated := n.exec != nil && (n.exec.outdated() || n.renewal.pauses(time.Now())) // read first, because the supervisor may be replaced meanwhile
 	n.toldOutdated.Store(outdated)
 	host, _ := os.Hostname()
 	labels := map[string]string{"os": runtime.GOOS, "arch": runtime.GOARCH}
 	devices := n.devices()
 	if len(devices) > 0 {
-		labels[entropy.ResourceGPU] = devices[0].Label()
+		labels[jobs.ResourceGPU] = devices[0].Label()
 	}
 	maps.Copy(labels, n.conf.Labels)
-	delete(labels, entropy.LabelContainer) // this and the following labels are only detected, never configured
+	delete(labels, jobs.LabelContainer) // this and the following labels are only detected, never configured
 	delete(labels, alarms.LabelRuntimeDown)
 	if r := n.runtime(); r != nil {
-		labels[entropy.LabelContainer] = r.Kind
+		labels[jobs.LabelContainer] = r.Kind
 	} else if kind := n.expectedRuntime(); kind != "" {
 		labels[alarms.LabelRuntimeDown] = kind
 	}
-	delete(labels, entropy.LabelConsole)
+	delete(labels, jobs.LabelConsole)
 	if n.exec != nil && n.exec.consoles() {
-		labels[entropy.LabelConsole] = "yes"
+		labels[jobs.LabelConsole] = "yes"
 	}
-	delete(labels, entropy.LabelSecrets)
+	delete(labels, jobs.LabelSecrets)
 	if n.supportsSecrets() {
-		labels[entropy.LabelSecrets] = "yes"
+		labels[jobs.LabelSecrets] = "yes"
 	}
-	delete(labels, entropy.LabelNodes)
+	delete(labels, jobs.LabelNodes)
 	if n.supportsMultiNode() {
-		labels[entropy.LabelNodes] = "yes"
+		labels[jobs.LabelNodes] = "yes"
 	}
-	delete(labels, entropy.LabelSignals)
+	delete(labels, jobs.LabelSignals)
 	if n.signals() {
-		labels[entropy.LabelSignals] = "yes"
+		labels[jobs.LabelSignals] = "yes"
 	}
-	delete(labels, entropy.LabelActors)
+	delete(labels, jobs.LabelActors)
 	if n.conf.Server != nil && n.supportsSecrets() && n.signals() {
-		labels[entropy.LabelActors] = "yes"
+		labels[jobs.LabelActors] = "yes"
 	}
-	if delete(labels, entropy.LabelTrees); n.supportsTrees() {
-		labels[entropy.LabelTrees] = "yes"
+	if delete(labels, jobs.LabelTrees); n.supportsTrees() {
+		labels[jobs.LabelTrees] = "yes"
 	}
-	if delete(labels, entropy.LabelBatch); n.supportsBatch() {
-		labels[entropy.LabelBatch] = "yes"
+	if delete(labels, jobs.LabelBatch); n.supportsBatch() {
+		labels[jobs.LabelBatch] = "yes"
 	}
 	hello := n.supervisorHello()
 	for label, has := range map[string]bool{jobs.LabelHere: hello.Here, jobs.LabelPools: hello.Pools, jobs.LabelReuse: hello.Reuse,
@@ -77,7 +77,7 @@ func (n *Node) describe() entropy.Registration {
 		labels[labelAllowlist] = "yes"
 	}
 	recorded := n.accounts.describe(labels, n.exec != nil)
-	return entropy.Registration{Nonce: entropy.NewID(), KeyHash: n.conf.KeyHash, BootID: n.conf.bootID, SpoolID: n.spoolID(),
+	return jobs.Registration{Nonce: entropy.NewID(), KeyHash: n.conf.KeyHash, BootID: n.conf.bootID, SpoolID: n.spoolID(),
 		Hostname: host, Version: n.conf.Version, Slots: n.conf.Slots, Labels: labels, Resources: n.resources(), Devices: n.gpus.register(devices),
 		Handlers: slices.Sorted(maps.Keys(n.conf.Handlers)), Origin: n.origin, Accounts: recorded}
 }
@@ -88,8 +88,8 @@ const labelAllowlist = "entropy.allowlist"
 // resources returns the node's capacity: the detected resources, overridden by the configured ones.
 func (n *Node) resources() entropy.Resources {
 	memory, _ := system.Memory()
-	r := entropy.Resources{entropy.ResourceCPU: entropy.Amount(runtime.NumCPU()) * entropy.Unit, entropy.ResourceMemory: entropy.Amount(memory) * entropy.Unit}
-	r[entropy.ResourceGPU] = n.gpuCount()
+	r := entropy.Resources{entropy.ResourceCPU: entropy.Amount(runtime.NumCPU()) * entropy.Unit, jobs.ResourceMemory: entropy.Amount(memory) * entropy.Unit}
+	r[jobs.ResourceGPU] = n.gpuCount()
 	maps.Copy(r, n.conf.Resources)
 	maps.DeleteFunc(r, func(_ string, a entropy.Amount) bool { return a == 0 })
 	return r

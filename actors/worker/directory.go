@@ -14,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
@@ -69,7 +70,7 @@ func (h *hungChecks) run(path string, timeout time.Duration, check func() error)
 
 // checkDirectory returns an error if a job's account cannot run in dir. The optional parents argument identifies the
 // ancestors of dir. With it, a new directory at the same path under those ancestors is accepted too.
-func (n *Node) checkDirectory(dir *entropy.Directory, parents string, job *entropy.Assignment, timeout time.Duration) error {
+func (n *Node) checkDirectory(dir *entropy.Directory, parents string, job *jobs.Assignment, timeout time.Duration) error {
 	if n.allow != nil {
 		if p, err := n.allow.Policy(); err == nil && !p.AllowsDirectory(dir.Path) {
 			return errors.New("the worker's allowlist does not allow that directory")
@@ -129,10 +130,10 @@ const probeTimeout = 10 * time.Second
 
 // answerProbe checks whether jobs can run in a directory. It writes two JSON values to conn: the problem, which is
 // empty if they can, and whether it is temporary.
-func (n *Node) answerProbe(conn io.WriteCloser, p *entropy.DirectoryProbe) {
+func (n *Node) answerProbe(conn io.WriteCloser, p *jobs.DirectoryProbe) {
 	defer conn.Close()
 	problem := ""
-	err := n.checkDirectory(&p.Dir, p.Parents, &entropy.Assignment{Submitter: p.Submitter, Account: p.Account}, probeTimeout)
+	err := n.checkDirectory(&p.Dir, p.Parents, &jobs.Assignment{Submitter: p.Submitter, Account: p.Account}, probeTimeout)
 	if err != nil {
 		problem = err.Error()
 	}
@@ -142,7 +143,7 @@ func (n *Node) answerProbe(conn io.WriteCloser, p *entropy.DirectoryProbe) {
 
 // checkHome returns a transient error if a command would run under a login that cannot write to its home directory. That is
 // absent, or only a mount point, while a file server is late. The command would get a temporary home, and lose its files.
-func (n *Node) checkHome(a *entropy.Assignment) error {
+func (n *Node) checkHome(a *jobs.Assignment) error {
 	as := n.accounts.loginOf(a)
 	if as.UID == 0 || a.Spec.Handler != "" {
 		return nil
@@ -159,7 +160,7 @@ func (n *Node) checkHome(a *entropy.Assignment) error {
 
 // copyNote explains that a job runs in a copy of its directory because of its account, or returns "". It covers the jobs
 // for which the worker decides; the submitting command has explained the others.
-func (n *Node) copyNote(a *entropy.Assignment) string {
+func (n *Node) copyNote(a *jobs.Assignment) string {
 	if dirid.ModeOf(&a.Spec) != dirid.Either {
 		return ""
 	}

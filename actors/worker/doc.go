@@ -1,7 +1,7 @@
 // Package worker implements the worker node, which claims jobs from the control plane, runs them and delivers every
 // result, even if either side crashes.
 //
-// A [Node] is the agent. It talks only to the control plane, through [entropy.WorkerService], and holds no state
+// A [Node] is the agent. It talks only to the control plane, through [service.WorkerService], and holds no state
 // that a crash would lose: a separate process runs commands (package supervisor), and results wait on disk (package
 // spool). Go handlers run in the agent's process and have their own spool.
 //

@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // A drained worker finishes its jobs and takes no others, also after a restart of either side. Once it is resumed, it
@@ -15,7 +16,7 @@ func TestDrainAndResume(t *testing.T) {
 		n := f.startSleeper("w", 2)
 		running := f.submit("running", sleep(time.Minute))
 		pass(time.Second)
-		f.setWorker("w", entropy.WorkerDrain)
+		f.setWorker("w", jobs.WorkerDrain)
 		pass(0)
 		waiting := f.submit("waiting", sleep(time.Minute))
 		f.wantRanOnce(t, running)
@@ -28,7 +29,7 @@ func TestDrainAndResume(t *testing.T) {
 		if j := f.job(waiting); j.Attempt != 0 || !n.Stats().Draining {
 			t.Errorf("attempts %+v, worker %+v", j.Attempts, n.Stats())
 		}
-		f.setWorker("w", entropy.WorkerResume)
+		f.setWorker("w", jobs.WorkerResume)
 		if pass(time.Second); f.job(waiting).State != entropy.Running {
 			t.Errorf("after the resume the job is %s", f.job(waiting).State)
 		}
@@ -41,7 +42,7 @@ func TestStopDeliversHandlers(t *testing.T) {
 		n := f.startSleeper("w", 1)
 		a := f.submit("a", sleep(time.Hour))
 		pass(time.Second)
-		if f.must(n.stop()); a.verdict != entropy.VerdictAccepted {
+		if f.must(n.stop()); a.verdict != jobs.VerdictAccepted {
 			t.Fatalf("the verdict is %q", a.verdict)
 		}
 		f.wantStopped(t, a, entropy.ReasonContract)
@@ -55,7 +56,7 @@ func TestDrainReturnsGrants(t *testing.T) {
 		as := f.submitMany("a", 40, sleep(50*time.Millisecond))
 		f.startSleeper("w", 1)
 		f.await(t, "queued grants", func() bool { return f.reached[tally.Granted] >= 3 })
-		f.setWorker("w", entropy.WorkerDrain)
+		f.setWorker("w", jobs.WorkerDrain)
 		pass(time.Second)
 		f.do(func() {
 			if f.reached[tally.GrantReturned] == 0 {

@@ -13,10 +13,11 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/timelimits"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-func (f *fabric) edit(id entropy.JobID, r entropy.EditRequest) entropy.EditResult {
+func (f *fabric) edit(id entropy.JobID, r entropy.EditRequest) jobs.EditResult {
 	f.t.Helper()
 	r.Operation.ID = entropy.NewID()
 	result, err := f.sys.Edit(f.t.Context(), id, r)
@@ -46,7 +47,7 @@ func (f *fabric) submitArray(array entropy.ArraySpec, spec entropy.JobSpec) (mem
 // version returns a spec that shows its version in its payload, its environment and its resources.
 func version(n int) entropy.JobSpec {
 	return entropy.JobSpec{Payload: fmt.Append(nil, n), Env: map[string]string{"V": strconv.Itoa(n)},
-		Resources: entropy.Resources{entropy.ResourceMemory: entropy.Bytes(int64(n+1) << 10)}}
+		Resources: entropy.Resources{jobs.ResourceMemory: entropy.Bytes(int64(n+1) << 10)}}
 }
 
 // proves J-14: edits race with assignments, prefetches, grants and restarts. Each attempt runs one whole version, and none
@@ -136,18 +137,18 @@ func (f *fabric) array() *entropy.Job {
 // oldRelease registers a worker as release 0.4.0 does, and ignores new time limits.
 type oldRelease struct{ *link }
 
-func (o oldRelease) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
+func (o oldRelease) Register(ctx context.Context, r jobs.Registration) (jobs.Registered, error) {
 	delete(r.Labels, timelimits.Label)
 	return o.link.Register(ctx, r)
 }
 
-func (o oldRelease) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.HeartbeatReply, error) {
+func (o oldRelease) Heartbeat(ctx context.Context, h jobs.Heartbeat) (jobs.HeartbeatReply, error) {
 	reply, err := o.link.Heartbeat(ctx, h)
 	reply.Directives.Limits = nil
 	return reply, err
 }
 
-func (o oldRelease) Directives(ctx context.Context, r entropy.DirectivesRequest) (entropy.Directives, error) {
+func (o oldRelease) Directives(ctx context.Context, r jobs.DirectivesRequest) (jobs.Directives, error) {
 	d, err := o.link.Directives(ctx, r)
 	d.Limits = nil
 	return d, err
@@ -199,7 +200,7 @@ func TestEditTimeLimit(t *testing.T) {
 // startBuggy starts an array of 12 members with MaxFailures 3. Those whose index is below bad fail.
 func (f *fabric) startBuggy(bad, attempts int) []*attempt {
 	f.startNode(Config{Slots: 2, Handlers: map[string]Handler{"run": func(ctx context.Context, r *Run) (any, error) {
-		index, _ := strconv.Atoi(r.Env[entropy.EnvIndex])
+		index, _ := strconv.Atoi(r.Env[jobs.EnvIndex])
 		err := retry.Sleep(ctx, time.Duration(10+index)*time.Second)
 		if index < bad && r.Env["FIXED"] == "" {
 			err = errors.New("bug")

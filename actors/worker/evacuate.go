@@ -29,7 +29,7 @@ type evacuator struct {
 	news chan struct{} // signaled when the report changes, to trigger an early heartbeat
 
 	mu      sync.Mutex
-	report  *entropy.Evacuation                  // nil without an evacuation; never changed, only replaced
+	report  *jobs.Evacuation                     // nil without an evacuation; never changed, only replaced
 	results map[entropy.AssignmentID]jobDelivery // nil without an evacuation
 
 	// Used only by the evacuate goroutine.
@@ -40,7 +40,7 @@ type evacuator struct {
 
 // evacuee tracks the progress of one assignment during an evacuation.
 type evacuee struct {
-	entropy.EvacuatedJob
+	jobs.EvacuatedJob
 	shards   bool
 	saves    bool
 	asked    bool      // the job was asked to save or to stop
@@ -52,14 +52,14 @@ type evacuee struct {
 
 // jobDelivery describes a job's result that was delivered and has received its verdict.
 type jobDelivery struct {
-	completion entropy.Completion
-	verdict    entropy.Verdict
+	completion jobs.Completion
+	verdict    jobs.Verdict
 	continues  bool      // its next attempt starts with its changes
 	ready      time.Time // time of its latest checkpoint
 	unsaved    string    // why that checkpoint was not uploaded; "" if it was
 }
 
-func (e *evacuator) current() *entropy.Evacuation {
+func (e *evacuator) current() *jobs.Evacuation {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.report
@@ -67,7 +67,7 @@ func (e *evacuator) current() *entropy.Evacuation {
 
 // noteDelivery records a result and its verdict for the evacuation report, before the result is removed from the spool.
 // It does nothing unless an evacuation is in progress.
-func (n *Node) noteDelivery(r *result, verdict entropy.Verdict) {
+func (n *Node) noteDelivery(r *result, verdict jobs.Verdict) {
 	if !n.triggers.active() {
 		return
 	}
@@ -147,15 +147,15 @@ func (n *Node) advanceEvacuation(ctx context.Context, d demands) (done bool) {
 	// them.
 	held = slices.DeleteFunc(held, func(h entropy.Held) bool { return e.jobs[h.AssignmentID] == nil && n.out.isParked(h.AssignmentID) })
 	n.noteDepartures(held)
-	var stops []entropy.StopDirective
+	var stops []jobs.StopDirective
 	for _, h := range held {
 		j := e.jobs[h.AssignmentID]
 		if j == nil {
-			j = &evacuee{EvacuatedJob: entropy.EvacuatedJob{JobID: h.JobID, AssignmentID: h.AssignmentID}, early: first && h.Spooled}
+			j = &evacuee{EvacuatedJob: jobs.EvacuatedJob{JobID: h.JobID, AssignmentID: h.AssignmentID}, early: first && h.Spooled}
 			e.jobs[h.AssignmentID] = j
 		}
 		if grace := n.advanceJob(ctx, j, h, d); grace > 0 {
-			stops = append(stops, entropy.StopDirective{AssignmentID: h.AssignmentID, Reason: entropy.ReasonEvacuate, Grace: entropy.Duration(grace)})
+			stops = append(stops, jobs.StopDirective{AssignmentID: h.AssignmentID, Reason: entropy.ReasonEvacuate, Grace: entropy.Duration(grace)})
 		}
 	}
 	n.stop(stops)
@@ -178,7 +178,7 @@ func (n *Node) noteDepartures(held []entropy.Held) {
 		} else if !here[id] && j.early {
 			delete(n.evac.jobs, id)
 		} else if !here[id] {
-			j.State, j.Detail = entropy.EvacuatedUnsaved, "the worker no longer has it, and delivered no result"
+			j.State, j.Detail = jobs.EvacuatedUnsaved, "the worker no longer has it, and delivered no result"
 		}
 	}
 }
@@ -187,10 +187,10 @@ func (n *Node) noteDepartures(held []entropy.Held) {
 // otherwise 0. It asks for the stop again on every call, because a job that is still starting may miss the request.
 func (n *Node) advanceJob(ctx context.Context, j *evacuee, h entropy.Held, d demands) (grace time.Duration) {
 	if h.Spooled {
-		j.State, j.Detail = entropy.EvacuatedOnDisk, "it has exited; its result and any last checkpoint are not uploaded yet, and stay on the worker's disk"
+		j.State, j.Detail = jobs.EvacuatedOnDisk, "it has exited; its result and any last checkpoint are not uploaded yet, and stay on the worker's disk"
 		return 0
 	}
-	j.State = entropy.EvacuatedRunning
+	j.State = jobs.EvacuatedRunning
 	terms, known := n.slots.terms(h.AssignmentID)
 	if !known && j.Detail != "" { // keep the earlier description; the job may have just left its slot
 		return 0
@@ -205,9 +205,9 @@ func (n *Node) advanceJob(ctx context.Context, j *evacuee, h entropy.Held, d dem
 	case !known:
 		j.Detail = "an older release started it, so the worker cannot tell whether it may be rerun"
 		return 0
-	case terms.NoRetry && h.Phase == entropy.PhaseInputs && n.fetches.returnable(h.AssignmentID):
+	case terms.NoRetry && h.Phase == jobs.PhaseInputs && n.fetches.returnable(h.AssignmentID):
 		// Stop only the download. If that has just finished, the job runs.
-		n.fetches.stop([]entropy.StopDirective{{AssignmentID: h.AssignmentID, Reason: entropy.ReasonEvacuate}})
+		n.fetches.stop([]jobs.StopDirective{{AssignmentID: h.AssignmentID, Reason: entropy.ReasonEvacuate}})
 		j.Detail = "its download is being stopped"
 		return 0
 	case terms.NoRetry:
@@ -215,7 +215,7 @@ func (n *Node) advanceJob(ctx context.Context, j *evacuee, h entropy.Held, d dem
 		j.AwaitsSave = false             // otherwise the control plane would stop the job
 		j.Detail = "it cannot be rerun (--no-retry), so it is never handed back"
 		return 0
-	case h.Phase == entropy.PhaseInputs, j.stopped:
+	case h.Phase == jobs.PhaseInputs, j.stopped:
 	case !j.asked && p.mayFinish():
 		j.Detail = "it may still finish in time"
 		return 0
@@ -252,7 +252,7 @@ func (n *Node) savesOnRequest(ctx context.Context, j *evacuee, left time.Duratio
 }
 
 // saveForOthers sends the checkpoint signal to member 0 of multi-node jobs whose other members are being evacuated.
-func (s *session) saveForOthers(directives []entropy.SaveDirective) {
+func (s *session) saveForOthers(directives []jobs.SaveDirective) {
 	for _, d := range directives {
 		if !s.n.pacer.relay(d) {
 			continue
@@ -268,16 +268,16 @@ func (s *session) saveForOthers(directives []entropy.SaveDirective) {
 // conclude sets the final state and description of a job whose result was delivered.
 func (j *evacuee) conclude(d *jobDelivery) {
 	c := &d.completion
-	j.State = entropy.EvacuatedHandedBack
+	j.State = jobs.EvacuatedHandedBack
 	switch {
-	case d.verdict != entropy.VerdictAccepted:
-		j.State, j.Detail = entropy.EvacuatedUnsaved, "the control plane no longer wanted this attempt ("+string(d.verdict)+")"
+	case d.verdict != jobs.VerdictAccepted:
+		j.State, j.Detail = jobs.EvacuatedUnsaved, "the control plane no longer wanted this attempt ("+string(d.verdict)+")"
 	case d.unsaved != "":
-		j.State, j.Detail = entropy.EvacuatedUnsaved, handler.Cut("its last checkpoint was not uploaded: "+d.unsaved)
+		j.State, j.Detail = jobs.EvacuatedUnsaved, handler.Cut("its last checkpoint was not uploaded: "+d.unsaved)
 	case c.Reason == jobs.ReasonUnstarted:
 		j.Detail = "it had not started"
 	case c.Reason != entropy.ReasonEvacuate:
-		j.State, j.Detail = entropy.EvacuatedFinished, cmp.Or(c.Message, string(c.Outcome))
+		j.State, j.Detail = jobs.EvacuatedFinished, cmp.Or(c.Message, string(c.Outcome))
 	case !j.asked:
 		j.Detail = "it had not started, had already been stopped, or failed while the host was shutting down"
 	case j.AwaitsSave && !j.stopped:
@@ -305,11 +305,11 @@ func (j *evacuee) conclude(d *jobDelivery) {
 // publishEvacuation publishes the evacuation report, if it has changed, to the control plane and to local commands.
 func (n *Node) publishEvacuation(d demands, done bool) {
 	e := &n.evac
-	report := &entropy.Evacuation{ID: e.id, Order: d.order, Local: d.local, Done: done}
+	report := &jobs.Evacuation{ID: e.id, Order: d.order, Local: d.local, Done: done}
 	for _, j := range e.jobs {
 		report.Jobs = append(report.Jobs, j.EvacuatedJob)
 	}
-	slices.SortFunc(report.Jobs, func(a, b entropy.EvacuatedJob) int {
+	slices.SortFunc(report.Jobs, func(a, b jobs.EvacuatedJob) int {
 		if a.State.Safe() == b.State.Safe() {
 			return cmp.Or(cmp.Compare(a.JobID, b.JobID), cmp.Compare(a.AssignmentID, b.AssignmentID))
 		}

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // This file decides when an evacuation stops a job. It has no clock and does no I/O.
@@ -18,7 +18,7 @@ const reportTime = 2 * time.Second
 type prospect struct {
 	supervisor.Terms
 	ran      time.Duration
-	progress *entropy.Progress
+	progress *jobs.Progress
 	halfway  time.Duration // time until the midpoint of the evacuation; negative once it has passed
 	left     time.Duration // time until the deadline; negative once it has passed
 }
@@ -26,7 +26,7 @@ type prospect struct {
 // estimate returns the job's remaining run time, if its run timeout or progress allows an estimate.
 func (p *prospect) estimate() (rest time.Duration, known bool) {
 	if at := p.progress; at != nil && at.Done > 0 && at.Total > 0 {
-		rest = time.Duration(min(float64(p.ran)*float64(at.Total-at.Done)/float64(at.Done), float64(100*entropy.MaxEvacuation)))
+		rest = time.Duration(min(float64(p.ran)*float64(at.Total-at.Done)/float64(at.Done), float64(100*jobs.MaxEvacuation)))
 		known = true
 	}
 	if limit := p.RunTimeout - p.ran; p.RunTimeout > 0 && limit < p.left && (!known || limit < rest) {

@@ -6,15 +6,16 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func TestEvacuationPlan(t *testing.T) {
 	const s = time.Second
 	saves, plain := supervisor.Terms{Saves: true}, supervisor.Terms{}
-	percent := func(n int64) *entropy.Progress { return &entropy.Progress{Done: n, Total: 100} }
+	percent := func(n int64) *jobs.Progress { return &jobs.Progress{Done: n, Total: 100} }
 	for what, c := range map[string]struct { // in every case, the evacuation allows 120 s in total and the job has run for 100 s
 		terms    supervisor.Terms
-		progress *entropy.Progress
+		progress *jobs.Progress
 		left     time.Duration
 		grace    time.Duration // 0 means that the job keeps running
 	}{
@@ -43,17 +44,17 @@ func TestEvacuationPlan(t *testing.T) {
 
 func TestTriggersAreIndependent(t *testing.T) {
 	now, all := time.Unix(1000, 0), newTriggers()
-	all.obey(1, entropy.Directives{Version: 5, Evacuate: &entropy.EvacuationOrder{Deadline: now.Add(-time.Hour), Left: entropy.Duration(time.Hour)}}, now)
+	all.obey(1, jobs.Directives{Version: 5, Evacuate: &jobs.EvacuationOrder{Deadline: now.Add(-time.Hour), Left: entropy.Duration(time.Hour)}}, now)
 	all.setLocal("ups", demand{id: "a", reason: "on battery", since: now, deadline: now.Add(time.Minute)}, "")
 	if d := all.combined(); !d.deadline.Equal(now.Add(time.Minute)) || d.local != "on battery" {
 		t.Errorf("with both: %+v", d)
 	}
 	all.setLocal("ups", demand{}, "")
-	all.obey(1, entropy.Directives{Version: 4}, now) // an outdated reply that arrives late
+	all.obey(1, jobs.Directives{Version: 4}, now) // an outdated reply that arrives late
 	if d := all.combined(); !d.deadline.Equal(now.Add(time.Hour)) || d.local != "" {
 		t.Errorf("with the operator's alone: %+v", d)
 	}
-	if all.obey(1, entropy.Directives{Version: 6}, now); all.active() {
+	if all.obey(1, jobs.Directives{Version: 6}, now); all.active() {
 		t.Error("the evacuation outlasts its reasons")
 	}
 }

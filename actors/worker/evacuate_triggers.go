@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 	"github.com/entropy-fabric/entropy/internal/host/power"
@@ -118,7 +118,7 @@ func (t *triggers) setLocal(trigger string, d demand, warning string) (fresh boo
 // arrive by both heartbeat and long poll, possibly out of order, so it ignores a version lower than the last one
 // applied. After callTimeout it accepts a lower version: that cannot be a late reply, so the session's numbering has
 // restarted.
-func (t *triggers) obey(incarnation uint64, d entropy.Directives, now time.Time) {
+func (t *triggers) obey(incarnation uint64, d jobs.Directives, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if incarnation == t.incarnation && d.Version < t.version && now.Sub(t.obeyed) < callTimeout {

@@ -17,23 +17,24 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/allow"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // Rules describes a node's configured restrictions on jobs, and its detected container runtime and GPUs.
 type Rules struct {
-	At           time.Time        `json:"at"` // when the node reported them
-	Limits       Limits           `json:"limits"`
-	Allow        string           `json:"allow"`      // path of the allowlist, if any
-	AllowProblem string           `json:"-"`          // why the allowlist is unusable; "" if it is valid, or the worker runs as another user
-	Containers   string           `json:"containers"` // the container runtime, if any
-	Devices      []entropy.Device `json:"devices"`
-	ShowGPUs     string           `json:"show_gpus"`
-	Unfit        string           `json:"unfit,omitempty"`         // why the node takes no jobs, if a check fails
-	ContactError string           `json:"contact_error,omitempty"` // why the latest registration or heartbeat failed, if it did
-	RuntimeDown  string           `json:"runtime_down,omitempty"`  // the container runtime that should work but does not, if any
-	RuntimeError string           `json:"runtime_error,omitempty"` // why the installed container runtimes do not work, if none does
-	GPUProblem   string           `json:"gpu_problem,omitempty"`   // why Devices may be wrong, as when nvidia-smi fails
+	At           time.Time     `json:"at"` // when the node reported them
+	Limits       Limits        `json:"limits"`
+	Allow        string        `json:"allow"`      // path of the allowlist, if any
+	AllowProblem string        `json:"-"`          // why the allowlist is unusable; "" if it is valid, or the worker runs as another user
+	Containers   string        `json:"containers"` // the container runtime, if any
+	Devices      []jobs.Device `json:"devices"`
+	ShowGPUs     string        `json:"show_gpus"`
+	Unfit        string        `json:"unfit,omitempty"`         // why the node takes no jobs, if a check fails
+	ContactError string        `json:"contact_error,omitempty"` // why the latest registration or heartbeat failed, if it did
+	RuntimeDown  string        `json:"runtime_down,omitempty"`  // the container runtime that should work but does not, if any
+	RuntimeError string        `json:"runtime_error,omitempty"` // why the installed container runtimes do not work, if none does
+	GPUProblem   string        `json:"gpu_problem,omitempty"`   // why Devices may be wrong, as when nvidia-smi fails
 }
 
 func (n *Node) rules() Rules {

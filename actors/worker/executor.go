@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // executor runs jobs and stores their results. There are two implementations: [remote] runs commands through the
@@ -17,14 +18,14 @@ type executor interface {
 	// spoolID returns the id of the executor's spool.
 	spoolID() string
 	// check runs before the ACK, and returns an error if the assignment cannot run here.
-	check(*entropy.Assignment) error
+	check(*jobs.Assignment) error
 	// start starts assignments whose ACK was confirmed, each at most once.
 	start(context.Context, []supervisor.StartItem) ([]*entropy.Error, error)
 	// updateGrants changes the executor's queue of grants, the jobs that may start without an ACK. It reports which of
 	// them have started and which must be given back to the control plane.
 	updateGrants(context.Context, grantOrder) (grantqueue.Report, error)
 	// stop stops assignments with TERM and, after the grace period, KILL. It ignores unknown assignments.
-	stop(context.Context, []entropy.StopDirective) error
+	stop(context.Context, []jobs.StopDirective) error
 	// renew extends the boot clock time until which the assignments' leases count as valid.
 	renew(context.Context, []entropy.AssignmentID, time.Duration) error
 	// setLimit replaces a run's time limit. It reports false if the run is unknown or is being stopped.

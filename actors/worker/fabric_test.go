@@ -16,6 +16,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/internal/invariant"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
@@ -49,18 +51,18 @@ type attempt struct {
 	job  entropy.JobID
 	id   entropy.AssignmentID // "" until the job is assigned
 	next *attempt             // the job's following assignment; nil until this one is made
-	edit func(*entropy.Assignment)
+	edit func(*jobs.Assignment)
 
 	acked      bool
 	runs       int       // calls of its Go handler
 	endedAt    time.Time // when its Go handler returned
 	lostAt     time.Time // when its lease was lost, if ever
-	verdict    entropy.Verdict
-	completion *entropy.Completion // the one that got the verdict
-	completes  int                 // how many of its completions reached the control plane
-	refusal    *entropy.Refusal
-	saved      []entropy.CheckpointPart // the manifests of its checkpoints, oldest first
-	unsaved    []string                 // why the worker refused checkpoints
+	verdict    jobs.Verdict
+	completion *jobs.Completion // the one that got the verdict
+	completes  int              // how many of its completions reached the control plane
+	refusal    *jobs.Refusal
+	saved      []jobs.CheckpointPart // the manifests of its checkpoints, oldest first
+	unsaved    []string              // why the worker refused checkpoints
 }
 
 // newFabric returns a control plane on the wall clock. So that no result depends on the machine's speed, its leases are
@@ -101,7 +103,7 @@ func openFabric(t *testing.T, conf actors.Config) *fabric {
 // startControl starts the control plane from its journal.
 func (f *fabric) startControl() {
 	journal := memjournal.Open(f.store)
-	journal.Tap(func(changes []entropy.Change) {
+	journal.Tap(func(changes []core.Change) {
 		f.do(func() {
 			for _, ch := range changes {
 				for _, e := range ch.Events {
@@ -127,7 +129,7 @@ func (f *fabric) stopControl() {
 }
 
 // record follows a job's attempts through its events.
-func (f *fabric) record(_ invariant.Place, j *invariant.Job, e entropy.JobEvent) {
+func (f *fabric) record(_ invariant.Place, j *invariant.Job, e jobs.JobEvent) {
 	f.t.Logf("%s %s %s %s %s %s", time.Now().Format("04:05.000"), e.Type, j.ID, e.Attrs.AssignmentID, e.Attrs.WorkerID, e.Attrs.Cause)
 	switch id := e.Attrs.AssignmentID; e.Type {
 	case entropy.JobAssigned:
@@ -135,10 +137,10 @@ func (f *fabric) record(_ invariant.Place, j *invariant.Job, e entropy.JobEvent)
 		a.id, a.next = id, &attempt{job: j.ID}
 		f.byID[id], f.upcoming[j.ID] = a, a.next
 	case entropy.JobReleased:
-		if a := f.byID[id]; !f.virtual && e.Attrs.Cause == entropy.CauseNoAck { // see newFabric; follow the next assignment instead
+		if a := f.byID[id]; !f.virtual && e.Attrs.Cause == jobs.CauseNoAck { // see newFabric; follow the next assignment instead
 			f.upcoming[j.ID] = a
 		}
-	case entropy.JobStarted:
+	case jobs.JobStarted:
 		f.byID[id].acked = true
 	case entropy.JobLost:
 		f.byID[id].lostAt = time.Now()
@@ -197,7 +199,7 @@ func (f *fabric) awaitState(t testing.TB, a *attempt, state entropy.State) (j *e
 
 // job returns the stored state of an attempt's job.
 func (f *fabric) job(a *attempt) *entropy.Job {
-	return f.store.State(entropy.Entity(entropy.KindJob, string(a.job))).(*entropy.Job)
+	return f.store.State(core.Entity(entropy.KindJob, string(a.job))).(*entropy.Job)
 }
 
 // output returns an attempt's stored "stdout" or "stderr".
@@ -214,7 +216,7 @@ func (f *fabric) submit(id string, spec entropy.JobSpec) *attempt {
 
 // submitEdited is like submit, but changes the first assignment on its way to the worker. This tests the worker with
 // assignments that the scheduler makes only from outdated information.
-func (f *fabric) submitEdited(id string, spec entropy.JobSpec, edit func(*entropy.Assignment)) *attempt {
+func (f *fabric) submitEdited(id string, spec entropy.JobSpec, edit func(*jobs.Assignment)) *attempt {
 	f.t.Helper()
 	a := &attempt{job: entropy.JobID(id), edit: edit}
 	f.do(func() { f.upcoming[a.job] = a })

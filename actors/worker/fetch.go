@@ -19,9 +19,9 @@ const fetchCancelTimeout = 5 * time.Second
 
 // takeWithInputs fetches an assignment's inputs, checkpoint and secrets, and then starts it. It refuses the
 // assignment if the fetch fails. If the fetch outlasts acceptBudget, it sends the ACK while the fetch continues.
-func (s *session) takeWithInputs(a entropy.Assignment) {
+func (s *session) takeWithInputs(a jobs.Assignment) {
 	if err := s.n.checkUnlocked(s.ctx, &a); err != nil {
-		s.refuse([]entropy.Refusal{refusal(&a, err, true)})
+		s.refuse([]jobs.Refusal{refusal(&a, err, true)})
 		return
 	}
 	f := s.startFetch(&a, false)
@@ -34,8 +34,8 @@ func (s *session) takeWithInputs(a entropy.Assignment) {
 	case err := <-f.result:
 		if err != nil {
 			s.n.dropDir(&a)
-			s.refuse([]entropy.Refusal{refusal(&a, err, entropy.ErrorCode(err) != entropy.CodeInvalid)})
-		} else if agreed := s.ack([]entropy.Assignment{a}); len(agreed) > 0 {
+			s.refuse([]jobs.Refusal{refusal(&a, err, entropy.ErrorCode(err) != entropy.CodeInvalid)})
+		} else if agreed := s.ack([]jobs.Assignment{a}); len(agreed) > 0 {
 			s.start(agreed, halt{})
 		} else {
 			s.n.dropDir(&a)
@@ -45,7 +45,7 @@ func (s *session) takeWithInputs(a entropy.Assignment) {
 }
 
 // startFetch starts to fetch what an assignment needs. If it may have been ACKed already, the fetch is committed.
-func (s *session) startFetch(a *entropy.Assignment, acked bool) *fetch {
+func (s *session) startFetch(a *jobs.Assignment, acked bool) *fetch {
 	f := s.n.beginFetch(s.n.life, a.AssignmentID)
 	f.committed.Store(acked)
 	f.returnable.Store(s.reg.CheckpointFollows)
@@ -57,10 +57,10 @@ func (s *session) startFetch(a *entropy.Assignment, acked bool) *fetch {
 
 // ackDuringFetch ACKs an assignment, and starts it when its fetch ends. Like a running job, the fetch then outlasts
 // the session, and the next agent continues it if this one stops.
-func (s *session) ackDuringFetch(a *entropy.Assignment, f *fetch) {
+func (s *session) ackDuringFetch(a *jobs.Assignment, f *fetch) {
 	f.committed.Store(true)
 	s.n.accepting.noteFetch(a)
-	agreed := s.ack([]entropy.Assignment{*a})
+	agreed := s.ack([]jobs.Assignment{*a})
 	if len(agreed) > 0 && !f.detach() && s.ctx.Err() != nil { // the session has just ended, so the next one begins again
 		s.n.slots.suspend(*a)
 		agreed = nil
@@ -94,7 +94,7 @@ func (s *session) ackDuringFetch(a *entropy.Assignment, f *fetch) {
 
 // equipWithRetry calls equip to fetch the inputs of an assignment. Once the fetch is committed, it retries transient
 // errors. Retries are bounded while the control plane answers, because the inputs may never fit on this disk.
-func (n *Node) equipWithRetry(ctx context.Context, a *entropy.Assignment) error {
+func (n *Node) equipWithRetry(ctx context.Context, a *jobs.Assignment) error {
 	_, size := inputTotals(&a.Spec)
 	for t := newRetrier(); ; n.dropDir(a) {
 		transfer.Of(ctx).Reset(0, size)
@@ -149,10 +149,10 @@ type fetch struct {
 	returnable atomic.Bool
 
 	mu       sync.Mutex
-	accepted *entropy.Assignment // what will be started; nil before the ACK, and once the fetch has ended
+	accepted *jobs.Assignment // what will be started; nil before the ACK, and once the fetch has ended
 }
 
-func (f *fetch) setAccepted(a *entropy.Assignment) {
+func (f *fetch) setAccepted(a *jobs.Assignment) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.accepted = a
@@ -223,14 +223,14 @@ func (f *fetches) addProgress(held []entropy.Held) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range held {
-		if active := f.active[held[i].AssignmentID]; active != nil && held[i].Phase == entropy.PhaseInputs {
+		if active := f.active[held[i].AssignmentID]; active != nil && held[i].Phase == jobs.PhaseInputs {
 			done, _ := active.meter.Bytes()
-			held[i].Sample = &entropy.Sample{Read: &done}
+			held[i].Sample = &jobs.Sample{Read: &done}
 		}
 	}
 }
 
-func (f *fetches) stop(stops []entropy.StopDirective) {
+func (f *fetches) stop(stops []jobs.StopDirective) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, s := range stops {

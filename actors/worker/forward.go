@@ -10,12 +10,13 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/listeners"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/tunnel"
 )
 
 // forward connects a tunnel to a loopback port on which the job listens. It returns an error only if it cannot
 // establish the connection.
-func (n *Node) forward(ctx context.Context, conn io.ReadWriteCloser, o *entropy.TunnelOrder) error {
+func (n *Node) forward(ctx context.Context, conn io.ReadWriteCloser, o *jobs.TunnelOrder) error {
 	pids, err := n.processesOf(ctx, o.AssignmentID)
 	if err != nil {
 		return err

@@ -12,24 +12,25 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/device"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
-func gpu(index int, amount entropy.Amount) entropy.GPUShare {
-	return entropy.GPUShare{Index: index, Amount: amount}
+func gpu(index int, amount entropy.Amount) jobs.GPUShare {
+	return jobs.GPUShare{Index: index, Amount: amount}
 }
 
 // submitWith submits a job whose first assignment has the given GPUs, whether or not they are free.
-func (f *fabric) submitWith(id string, spec entropy.JobSpec, gpus ...entropy.GPUShare) *attempt {
-	return f.submitEdited(id, spec, func(a *entropy.Assignment) { a.GPUs = gpus })
+func (f *fabric) submitWith(id string, spec entropy.JobSpec, gpus ...jobs.GPUShare) *attempt {
+	return f.submitEdited(id, spec, func(a *jobs.Assignment) { a.GPUs = gpus })
 }
 
 // proves J-9: an assignment takes its GPUs only when they are free on the worker. A whole GPU goes to one attempt, and
 // fractional shares add up to at most one GPU.
 func TestGPUsAreNotShared(t *testing.T) {
 	s := newSlots(8)
-	take := func(id string, gpus ...entropy.GPUShare) bool {
-		fresh, busy := s.reserve([]entropy.Assignment{{JobID: "j", AssignmentID: entropy.AssignmentID(id), GPUs: gpus}})
+	take := func(id string, gpus ...jobs.GPUShare) bool {
+		fresh, busy := s.reserve([]jobs.Assignment{{JobID: "j", AssignmentID: entropy.AssignmentID(id), GPUs: gpus}})
 		if len(fresh)+len(busy) != 1 {
 			t.Fatalf("%s: %d fresh, %d busy", id, len(fresh), len(busy))
 		}
@@ -40,23 +41,23 @@ func TestGPUsAreNotShared(t *testing.T) {
 	}
 	for _, c := range []struct {
 		id   string
-		gpus []entropy.GPUShare
+		gpus []jobs.GPUShare
 		want bool
 	}{
-		{"whole", []entropy.GPUShare{gpu(0, entropy.Unit), gpu(1, entropy.Unit)}, true},
-		{"again", []entropy.GPUShare{gpu(1, entropy.Unit)}, false},
-		{"part of it", []entropy.GPUShare{gpu(0, entropy.Unit/4)}, false},
+		{"whole", []jobs.GPUShare{gpu(0, entropy.Unit), gpu(1, entropy.Unit)}, true},
+		{"again", []jobs.GPUShare{gpu(1, entropy.Unit)}, false},
+		{"part of it", []jobs.GPUShare{gpu(0, entropy.Unit/4)}, false},
 		{"none", nil, true},
-		{"half", []entropy.GPUShare{gpu(2, entropy.Unit/2)}, true},
-		{"other half", []entropy.GPUShare{gpu(2, entropy.Unit/2)}, true},
-		{"a third half", []entropy.GPUShare{gpu(2, entropy.Unit/2)}, false},
+		{"half", []jobs.GPUShare{gpu(2, entropy.Unit/2)}, true},
+		{"other half", []jobs.GPUShare{gpu(2, entropy.Unit/2)}, true},
+		{"a third half", []jobs.GPUShare{gpu(2, entropy.Unit/2)}, false},
 	} {
 		if got := take(c.id, c.gpus...); got != c.want {
 			t.Errorf("%s: taken %t", c.id, got)
 		}
 	}
 	s.release("whole")
-	s.adopt(entropy.Held{JobID: "old", AssignmentID: "old", GPUs: []entropy.GPUShare{gpu(0, entropy.Unit)}}, nil)
+	s.adopt(entropy.Held{JobID: "old", AssignmentID: "old", GPUs: []jobs.GPUShare{gpu(0, entropy.Unit)}}, nil)
 	if take("free again", gpu(0, entropy.Unit)) || !take("the other", gpu(1, entropy.Unit)) {
 		t.Error("what an earlier agent's assignment owns was given away, or what nobody owns was not")
 	}
@@ -112,16 +113,16 @@ func TestConfiguredResources(t *testing.T) {
 type inventoried struct {
 	*fabric
 	old     bool
-	devices []entropy.Device
+	devices []jobs.Device
 	count   entropy.Amount
 }
 
-func (f *inventoried) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
+func (f *inventoried) Register(ctx context.Context, r jobs.Registration) (jobs.Registered, error) {
 	if f.old && r.Devices != nil {
-		return entropy.Registered{}, entropy.Errorf(entropy.CodeInvalid, "devices: there is no such field (offset 3)")
+		return jobs.Registered{}, entropy.Errorf(entropy.CodeInvalid, "devices: there is no such field (offset 3)")
 	}
 	reg, err := f.fabric.Register(ctx, r)
-	f.do(func() { f.devices, f.count = r.Devices, r.Resources[entropy.ResourceGPU] })
+	f.do(func() { f.devices, f.count = r.Devices, r.Resources[jobs.ResourceGPU] })
 	return reg, err
 }
 
@@ -160,7 +161,7 @@ func TestGPUsComeAndGo(t *testing.T) {
 	dir := t.TempDir()
 	started, gate := filepath.Join(dir, "started"), filepath.Join(dir, "gate")
 	f.startNode(Config{Service: f, Exec: true, devices: finder, probe: 20 * time.Millisecond})
-	share := func(uuid string) entropy.GPUShare { return entropy.GPUShare{UUID: uuid, Amount: entropy.Unit} }
+	share := func(uuid string) jobs.GPUShare { return jobs.GPUShare{UUID: uuid, Amount: entropy.Unit} }
 	running := f.submitWith("running", script(`echo $ENTROPY_GPU_UUIDS; echo > `+started+`; while [ ! -e `+gate+` ]; do sleep 0.01; done`), share("GPU-a"))
 	awaitLine(t, started)
 	none := script(`echo "[$CUDA_VISIBLE_DEVICES]"`)
@@ -193,7 +194,7 @@ func TestGPUsComeAndGo(t *testing.T) {
 		if notes := strings.Join(broken.completion.Notes, "\n"); !strings.Contains(notes, "GPU 1 (NVIDIA H100 PCIe) of the worker is faulty: nvidia-smi reports: GPU is lost") {
 			t.Errorf("the job that lost its GPU was told %q", notes)
 		}
-		if running.completion.Outcome != entropy.OutcomeSucceeded {
+		if running.completion.Outcome != jobs.OutcomeSucceeded {
 			t.Errorf("the running job ended %+v", running.completion)
 		}
 	})
@@ -237,7 +238,7 @@ func TestGPUOccupiedByOthers(t *testing.T) {
 	f.startNode(Config{Service: f, Exec: true, devices: finder, probe: 20 * time.Millisecond})
 	occupied(75, 0)
 	started := filepath.Join(t.TempDir(), "started")
-	job := f.submitWith("job", script("echo >"+started+"; exec sleep 600"), entropy.GPUShare{UUID: "GPU-b", Amount: entropy.Unit})
+	job := f.submitWith("job", script("echo >"+started+"; exec sleep 600"), jobs.GPUShare{UUID: "GPU-b", Amount: entropy.Unit})
 	awaitLine(t, started)
 	use("7000", "80000")
 	occupied(25, 0)
@@ -247,7 +248,7 @@ func TestGPUOccupiedByOthers(t *testing.T) {
 
 func TestNewFaultsAndAHungQueryTakeAGPUOutOfService(t *testing.T) {
 	finder, set := fakedGPUs(t)
-	g := &gpus{finder: finder, log: slog.New(slog.DiscardHandler), held: func() []entropy.GPUShare { return nil }, patience: time.Hour}
+	g := &gpus{finder: finder, log: slog.New(slog.DiscardHandler), held: func() []jobs.GPUShare { return nil }, patience: time.Hour}
 	set(gpuA)
 	g.register(g.scan(t.Context(), time.Now()).Devices())
 	set(strings.Replace(gpuA, "0, None", "2, None", 1))

@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/device"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
@@ -25,18 +26,18 @@ const (
 type gpus struct {
 	finder device.Finder
 	log    *slog.Logger
-	held   func() []entropy.GPUShare // returns the shares of the node's assignments
+	held   func() []jobs.GPUShare // returns the shares of the node's assignments
 
 	patience time.Duration // hungAfter, except in tests
 
 	mu       sync.Mutex
-	found    *device.Inventory  // nil before the first scan
-	at       time.Time          // when that scan began
-	unseen   []entropy.GPUShare // what jobs held during that scan, so that it could not see other programs there
-	scanning chan struct{}      // closed when the current scan ends; nil if none is running
+	found    *device.Inventory // nil before the first scan
+	at       time.Time         // when that scan began
+	unseen   []jobs.GPUShare   // what jobs held during that scan, so that it could not see other programs there
+	scanning chan struct{}     // closed when the current scan ends; nil if none is running
 
-	registered []entropy.Device // as last sent to the control plane
-	old        bool             // the control plane is too old to support device inventories
+	registered []jobs.Device // as last sent to the control plane
+	old        bool          // the control plane is too old to support device inventories
 }
 
 // scan returns the inventory from a scan that began no earlier than since. If the scan fails or ctx ends first,
@@ -75,7 +76,7 @@ func (g *gpus) find(done chan struct{}) {
 		}
 	})
 	found, err := g.finder.Find(context.Background())
-	var held []entropy.GPUShare
+	var held []jobs.GPUShare
 	if err == nil && len(found.Devices()) > 0 {
 		held = g.measure(found)
 	}
@@ -96,21 +97,21 @@ func (g *gpus) find(done chan struct{}) {
 
 // measure records how much of each GPU is used by programs other than jobs. It reads the jobs' shares before and
 // after the query, so that a job that starts or ends meanwhile is not mistaken for such a program. It returns those shares.
-func (g *gpus) measure(found *device.Inventory) []entropy.GPUShare {
+func (g *gpus) measure(found *device.Inventory) []jobs.GPUShare {
 	ctx, cancel := context.WithTimeout(context.Background(), loadEvery/2)
 	defer cancel()
 	held := g.held()
 	loads := g.finder.Load(ctx, found)
 	held = append(held, g.held()...)
-	found.Occupy(loads, func(d entropy.Device) bool { return slices.ContainsFunc(held, d.Owns) })
+	found.Occupy(loads, func(d jobs.Device) bool { return slices.ContainsFunc(held, d.Owns) })
 	return held
 }
 
 // missed reports whether the last scan could not see other programs on any of the GPUs, because a job held it.
-func (g *gpus) missed(shares []entropy.GPUShare) bool {
+func (g *gpus) missed(shares []jobs.GPUShare) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return slices.ContainsFunc(shares, func(s entropy.GPUShare) bool {
+	return slices.ContainsFunc(shares, func(s jobs.GPUShare) bool {
 		return s.Amount == entropy.Unit && slices.ContainsFunc(g.unseen, s.Same)
 	})
 }
@@ -129,18 +130,18 @@ func (n *Node) examineFailures(ctx context.Context, exits []spool.Exit) {
 	now := time.Now()
 	for i := range exits {
 		c := &exits[i].Completion
-		if c.Outcome == entropy.OutcomeFailed {
+		if c.Outcome == jobs.OutcomeFailed {
 			n.recheck()
 		}
 		shares := n.slots.gpusOf(c.AssignmentID)
-		if c.Outcome != entropy.OutcomeFailed || len(shares) == 0 {
+		if c.Outcome != jobs.OutcomeFailed || len(shares) == 0 {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, freshGPUs/2)
 		found := n.gpus.scan(ctx, now).Devices()
 		cancel()
 		for _, d := range found {
-			if d.Fault != "" && slices.ContainsFunc(shares, d.Owns) && len(c.Notes) < entropy.MaxNotes {
+			if d.Fault != "" && slices.ContainsFunc(shares, d.Owns) && len(c.Notes) < jobs.MaxNotes {
 				c.Notes = append(slices.Clip(c.Notes), d.String()+" of the worker is faulty: "+d.Fault)
 			}
 		}
@@ -156,9 +157,9 @@ func (n *Node) firstGPUs(ctx context.Context) {
 
 // devices returns the detected GPUs, truncated to the configured count. It returns nil if more are configured than
 // were detected.
-func (n *Node) devices() []entropy.Device {
+func (n *Node) devices() []jobs.Device {
 	found := n.gpus.seen().Devices()
-	told, ok := n.conf.Resources[entropy.ResourceGPU]
+	told, ok := n.conf.Resources[jobs.ResourceGPU]
 	switch {
 	case !ok:
 		return found
@@ -183,7 +184,7 @@ func (n *Node) gpuCount() (count entropy.Amount) {
 }
 
 // register records the devices of a registration, and returns those to send: none to an old control plane.
-func (g *gpus) register(devices []entropy.Device) []entropy.Device {
+func (g *gpus) register(devices []jobs.Device) []jobs.Device {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.registered = devices; g.old {
@@ -208,8 +209,8 @@ func (g *gpus) devicesRejected(err error) bool {
 
 // gpusGone reports whether any of an assignment's GPUs is lost, has a new fault, or has more use by other programs than the
 // control plane knows of.
-func (n *Node) gpusGone(ctx context.Context, a *entropy.Assignment) bool {
-	if !slices.ContainsFunc(a.GPUs, func(s entropy.GPUShare) bool { return s.UUID != "" }) {
+func (n *Node) gpusGone(ctx context.Context, a *jobs.Assignment) bool {
+	if !slices.ContainsFunc(a.GPUs, func(s jobs.GPUShare) bool { return s.UUID != "" }) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, acceptBudget(a)/2)
@@ -219,28 +220,28 @@ func (n *Node) gpusGone(ctx context.Context, a *entropy.Assignment) bool {
 		age = 0
 	}
 	devices := n.gpus.scan(ctx, time.Now().Add(-age)).Devices()
-	devices = slices.DeleteFunc(devices, func(d entropy.Device) bool { return n.gpus.newlyFaulty(d) || n.gpus.newlyOccupied(d) })
-	return slices.ContainsFunc(a.GPUs, func(s entropy.GPUShare) bool {
-		return !slices.ContainsFunc(devices, func(d entropy.Device) bool { return d.Owns(s) && !d.Lost && d.Occupied < entropy.OccupiedLimit })
+	devices = slices.DeleteFunc(devices, func(d jobs.Device) bool { return n.gpus.newlyFaulty(d) || n.gpus.newlyOccupied(d) })
+	return slices.ContainsFunc(a.GPUs, func(s jobs.GPUShare) bool {
+		return !slices.ContainsFunc(devices, func(d jobs.Device) bool { return d.Owns(s) && !d.Lost && d.Occupied < jobs.OccupiedLimit })
 	})
 }
 
 // newlyFaulty reports whether a device has a fault that the control plane does not know yet.
-func (g *gpus) newlyFaulty(d entropy.Device) bool {
+func (g *gpus) newlyFaulty(d jobs.Device) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return d.Fault != "" && !slices.ContainsFunc(g.registered, func(r entropy.Device) bool { return r.UUID == d.UUID && r.Fault == d.Fault })
+	return d.Fault != "" && !slices.ContainsFunc(g.registered, func(r jobs.Device) bool { return r.UUID == d.UUID && r.Fault == d.Fault })
 }
 
 // newlyOccupied reports whether other programs use more of a device than the control plane knows.
-func (g *gpus) newlyOccupied(d entropy.Device) bool {
+func (g *gpus) newlyOccupied(d jobs.Device) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return !g.old && slices.ContainsFunc(g.registered, func(r entropy.Device) bool { return r.UUID == d.UUID && r.Occupied < d.Occupied })
+	return !g.old && slices.ContainsFunc(g.registered, func(r jobs.Device) bool { return r.UUID == d.UUID && r.Occupied < d.Occupied })
 }
 
 // grant returns the settings that give an assignment access to its GPUs.
-func (n *Node) grant(a *entropy.Assignment) device.Grant {
+func (n *Node) grant(a *jobs.Assignment) device.Grant {
 	found, runtime := n.gpus.seen(), ""
 	if r := n.runtime(); r != nil && a.Spec.Image != "" && !r.LetsGPUsIn() {
 		runtime = r.Kind
@@ -254,7 +255,7 @@ func (n *Node) showsGPUs(found *device.Inventory) bool {
 }
 
 // hiddenGPUs returns a warning if a job's CUDA_VISIBLE_DEVICES is overridden because it requested no GPU.
-func (n *Node) hiddenGPUs(a *entropy.Assignment) string {
+func (n *Node) hiddenGPUs(a *jobs.Assignment) string {
 	const name = "CUDA_VISIBLE_DEVICES"
 	if g := n.grant(a); len(a.GPUs) > 0 || a.Spec.Env[name] == "" || !g.Sets(name) {
 		return ""
@@ -280,7 +281,7 @@ func (s *session) watchGPUs() {
 			return
 		}
 		age := 4 * s.n.conf.probe // do not scan on every tick, because a scan wakes sleeping GPUs
-		if slices.ContainsFunc(s.n.devices(), func(d entropy.Device) bool { return d.Occupied > 0 || d.Fault != "" }) {
+		if slices.ContainsFunc(s.n.devices(), func(d jobs.Device) bool { return d.Occupied > 0 || d.Fault != "" }) {
 			age = 0
 		}
 		ctx, cancel := context.WithTimeout(s.ctx, hungAfter+time.Second)

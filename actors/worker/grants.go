@@ -14,11 +14,13 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // grantOrder adds grants to an executor's queue, or takes them out. A grant is a job that may start without an ACK; see
-// [entropy.Grant]. The agent later tells the control plane which grants have started, and gives the others back.
+// [jobs.Grant]. The agent later tells the control plane which grants have started, and gives the others back.
 
 type grantOrder = grantqueue.Order[supervisor.StartItem]
 
@@ -26,7 +28,7 @@ type grantOrder = grantqueue.Order[supervisor.StartItem]
 // a request from racing with the queuing of new grants.
 type recalls struct {
 	mu      sync.Mutex
-	through uint64 // the highest claim number that was recalled; see entropy.Directives.Recall
+	through uint64 // the highest claim number that was recalled; see jobs.Directives.Recall
 	newest  uint64 // the number of the last claim that received grants
 }
 
@@ -38,8 +40,8 @@ func (s *session) acceptsGrants() bool {
 // takeGrants queues the grants (jobs that may start without an ACK) in a claim's reply, and returns the other
 // assignments. The sent argument is the boot clock time of the claim's first request. A grant that cannot run on this
 // worker is given back rather than refused: the job comes again as a normal assignment, and is refused then.
-func (s *session) takeGrants(as []entropy.Assignment, seq uint64, sent time.Duration) (others []entropy.Assignment) {
-	if !slices.ContainsFunc(as, func(a entropy.Assignment) bool { return a.Grant.Slots > 0 }) {
+func (s *session) takeGrants(as []jobs.Assignment, seq uint64, sent time.Duration) (others []jobs.Assignment) {
+	if !slices.ContainsFunc(as, func(a jobs.Assignment) bool { return a.Grant.Slots > 0 }) {
 		return as
 	}
 	s.recalls.mu.Lock()
@@ -65,7 +67,7 @@ func (s *session) takeGrants(as []entropy.Assignment, seq uint64, sent time.Dura
 		}
 		s.n.slots.openGrant(a, ex, now, startBy)
 		items[ex] = append(items[ex], grantqueue.Item[supervisor.StartItem]{ID: a.AssignmentID, JobID: a.JobID, StartBy: startBy,
-			Grant: entropy.Grant{Pool: a.Grant.Pool, Slots: min(a.Grant.Slots, room)}, Job: s.n.startItem(a, halt{})})
+			Grant: jobs.Grant{Pool: a.Grant.Pool, Slots: min(a.Grant.Slots, room)}, Job: s.n.startItem(a, halt{})})
 	}
 	for ex, items := range items {
 		if err := s.n.updateGrants(s.n.life, ex, grantOrder{Items: items}); err != nil { // a later inventory shows which grants started
@@ -144,7 +146,7 @@ func (s *session) reportGrants() {
 func (s *session) sendReturns(ctx context.Context) error {
 	for items := range slices.Chunk(s.n.slots.returns(), entropy.MaxBatch) {
 		limited, cancel := context.WithTimeout(ctx, callTimeout)
-		results, err := s.n.conf.Service.Refuse(limited, entropy.RefuseRequest{Incarnation: s.reg.Incarnation, Items: items})
+		results, err := s.n.conf.Service.Refuse(limited, jobs.RefuseRequest{Incarnation: s.reg.Incarnation, Items: items})
 		cancel()
 		for _, r := range results {
 			if undecided(r.Error) || entropy.ErrorCode(r.Err()) == entropy.CodeDiskFull {
@@ -162,14 +164,14 @@ func (s *session) sendReturns(ctx context.Context) error {
 
 // forgetReturned forgets a grant that the control plane has taken back, and removes its inputs.
 func (n *Node) forgetReturned(id entropy.AssignmentID) {
-	if n.slots.forgetReturn(id); entropy.ValidateID("assignment", string(id)) != nil {
+	if n.slots.forgetReturn(id); core.ValidateID("assignment", string(id)) != nil {
 		return
 	}
 	if n.handlers != nil {
 		n.handlers.remove([]spool.Decision{{AssignmentID: id}})
 	}
 	if n.exec != nil {
-		n.dropDir(&entropy.Assignment{AssignmentID: id})
+		n.dropDir(&jobs.Assignment{AssignmentID: id})
 	}
 }
 

@@ -13,6 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -47,17 +49,17 @@ func newGranting(f *fabric) *granting {
 // startWithin changes the time within which the worker must start grants.
 func startWithin(d time.Duration, grants ...*attempt) {
 	for _, a := range grants {
-		a.edit = func(a *entropy.Assignment) { a.AckTimeout = entropy.Duration(d) }
+		a.edit = func(a *jobs.Assignment) { a.AckTimeout = entropy.Duration(d) }
 	}
 }
 
 // grant commits a new job together with its grant.
 func (g *granting) grant(ctx context.Context, id entropy.JobID, ttl time.Duration) error {
 	j := &entropy.Job{ID: id}
-	change := entropy.Change{Entity: entropy.Entity(entropy.KindJob, string(id)), Before: j}
-	for _, cmd := range []entropy.JobCommand{
-		entropy.Submit{Spec: g.spec},
-		entropy.Assign{AssignmentID: entropy.AssignmentID(id), WorkerID: "w", Incarnation: 1, ClaimSeq: 1, TTL: ttl, Grant: entropy.Grant{Pool: 1, Slots: 1}},
+	change := core.Change{Entity: core.Entity(entropy.KindJob, string(id)), Before: j}
+	for _, cmd := range []jobs.JobCommand{
+		jobs.Submit{Spec: g.spec},
+		jobs.Assign{AssignmentID: entropy.AssignmentID(id), WorkerID: "w", Incarnation: 1, ClaimSeq: 1, TTL: ttl, Grant: jobs.Grant{Pool: 1, Slots: 1}},
 	} {
 		d, err := j.Decide(cmd, time.Now())
 		if err != nil {
@@ -94,7 +96,7 @@ func (g *granting) gated(ctx context.Context, r *Run) (any, error) {
 	return nil, err
 }
 
-func (g *granting) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
+func (g *granting) Register(ctx context.Context, r jobs.Registration) (jobs.Registered, error) {
 	reg, err := g.fabric.Register(ctx, r)
 	reg.Grants, reg.Rests = true, false
 	for _, a := range g.grants {
@@ -105,7 +107,7 @@ func (g *granting) Register(ctx context.Context, r entropy.Registration) (entrop
 	return reg, err
 }
 
-func (g *granting) Claim(ctx context.Context, c entropy.ClaimRequest) (entropy.ClaimReply, error) {
+func (g *granting) Claim(ctx context.Context, c jobs.ClaimRequest) (jobs.ClaimReply, error) {
 	reply, err := g.fabric.Claim(ctx, c)
 	if err == nil && c.Incarnation == 1 && c.ClaimSeq == 1 {
 		err = g.reply()
@@ -113,14 +115,14 @@ func (g *granting) Claim(ctx context.Context, c entropy.ClaimRequest) (entropy.C
 	return reply, err
 }
 
-func (g *granting) Directives(ctx context.Context, q entropy.DirectivesRequest) (entropy.Directives, error) {
+func (g *granting) Directives(ctx context.Context, q jobs.DirectivesRequest) (jobs.Directives, error) {
 	g.do(func() { g.obeyed = g.recalled })
 	d, err := g.fabric.Directives(ctx, q)
 	g.do(func() { g.recalled = g.recalled || d.Recall > 0 })
 	return d, err
 }
 
-func (g *granting) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.HeartbeatReply, error) {
+func (g *granting) Heartbeat(ctx context.Context, h jobs.Heartbeat) (jobs.HeartbeatReply, error) {
 	reply, err := g.fabric.Heartbeat(ctx, h)
 	reply.Directives.Version = 0 // only the poll learns the version, because it finishes the recall before it reports that
 	return reply, err
@@ -275,7 +277,7 @@ func TestGrantsOfAKilledAgent(t *testing.T) {
 	g.awaitDone(t, g.grants[0])
 	g.awaitDone(t, g.submit("later", script("true")))
 	g.finish(t, 1)
-	if c := g.grants[0].completion; c == nil || c.Outcome != entropy.OutcomeSucceeded {
+	if c := g.grants[0].completion; c == nil || c.Outcome != jobs.OutcomeSucceeded {
 		t.Errorf("the running job ended with %+v", c)
 	}
 }

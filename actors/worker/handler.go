@@ -11,13 +11,14 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/handler"
 )
 
 // Handler runs a job in the worker's process. Each call has its own goroutine, and the node's slots limit the number
 // of concurrent calls.
 //
-// The result is encoded as JSON, at most [entropy.MaxResult] bytes, and stored with the job. An error or a panic
+// The result is encoded as JSON, at most [jobs.MaxResult] bytes, and stored with the job. An error or a panic
 // fails the attempt. The context is canceled when the job times out or is canceled, when its lease is about to
 // expire under the disconnect policy "stop", or when the node stops. A handler that ignores the context cannot be
 // killed: it keeps its slot and its lease until it returns.
@@ -30,8 +31,8 @@ type Run struct {
 	Attempt      int             // 1 for the first
 	Payload      json.RawMessage // the job's payload; do not modify it
 	Env          map[string]string
-	GPUs         []entropy.GPUShare // the GPUs assigned to the attempt, by index
-	Actor        bool               // the job is an actor, so Env has entropy.EnvToken and entropy.EnvServer
+	GPUs         []jobs.GPUShare // the GPUs assigned to the attempt, by index
+	Actor        bool            // the job is an actor, so Env has jobs.EnvToken and jobs.EnvServer
 
 	h        *handlers
 	progress *atomic.Pointer[report]
@@ -77,7 +78,7 @@ func (r *Run) Logger() *slog.Logger { return slog.New(slog.NewTextHandler(r.Stde
 
 // Report records the job's progress. It may be called at any rate and from any goroutine; the next heartbeat
 // carries the latest value.
-func (r *Run) Report(p entropy.Progress) {
+func (r *Run) Report(p jobs.Progress) {
 	next := &report{Progress: p.Bounded(), changes: 1}
 	if last := r.progress.Load(); last != nil {
 		if last.Progress == next.Progress {
@@ -91,7 +92,7 @@ func (r *Run) Report(p entropy.Progress) {
 // report is a handler's latest progress and the number of times that it has changed. That number shows activity even if
 // the progress has returned to the same value between two heartbeats.
 type report struct {
-	entropy.Progress
+	jobs.Progress
 	changes int64
 }
 

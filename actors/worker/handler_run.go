@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 	"github.com/entropy-fabric/entropy/internal/handler"
 )
@@ -62,9 +63,9 @@ func (r *handlerRun) main() {
 	c.StartedAt = began.UTC()
 	defer r.finish(began) // runs even if the handler calls runtime.Goexit
 	if r.broken != "" {
-		c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonWorkerError, handler.Cut(r.broken)
+		c.Outcome, c.Reason, c.Message = jobs.OutcomeFailed, entropy.ReasonWorkerError, handler.Cut(r.broken)
 		if r.stopped != "" {
-			c.Outcome, c.Reason = entropy.OutcomeStopped, r.stopped
+			c.Outcome, c.Reason = jobs.OutcomeStopped, r.stopped
 		}
 		return
 	}
@@ -79,7 +80,7 @@ func (r *handlerRun) finish(began time.Time) {
 	r.describe()
 	ended := time.Now()
 	c.FinishedAt = ended.UTC()
-	c.Usage = &entropy.Usage{Wall: entropy.Duration(ended.Sub(began))}
+	c.Usage = &jobs.Usage{Wall: entropy.Duration(ended.Sub(began))}
 	joblog.Seal(&r.exit, r.run.dir, r.run.maxLog, r.spoolsOutput)
 	r.run.h.ended.put(r)
 }
@@ -104,6 +105,6 @@ func (r *handlerRun) describe() {
 		return // the handler never requested a directory, so it has no artifacts
 	}
 	if err := workspace.Gather(context.Background(), x, r.artifacts, workspace.Wanted{Workdir: run.dir.Scratch(), Artifacts: run.dir.Artifacts()}); err != nil {
-		c.Outcome, c.Reason, c.Message, c.Result = entropy.OutcomeFailed, entropy.ReasonArtifact, handler.Cut(err.Error()), nil
+		c.Outcome, c.Reason, c.Message, c.Result = jobs.OutcomeFailed, entropy.ReasonArtifact, handler.Cut(err.Error()), nil
 	}
 }

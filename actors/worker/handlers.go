@@ -20,6 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // handlers is the executor for Go handlers. Running handlers die with the process, and the next process reports
@@ -77,10 +78,10 @@ func (h *handlers) recover() error {
 	for _, s := range starts {
 		var err error
 		if s.BootID != h.conf.bootID {
-			err = h.spool.Decide([]spool.Decision{{AssignmentID: s.AssignmentID, Verdict: entropy.VerdictStop}})
+			err = h.spool.Decide([]spool.Decision{{AssignmentID: s.AssignmentID, Verdict: jobs.VerdictStop}})
 		} else {
-			err = h.spool.Exit(spool.Exit{Completion: entropy.Completion{JobID: s.JobID, AssignmentID: s.AssignmentID,
-				Outcome: entropy.OutcomeFailed, Reason: entropy.ReasonWorkerError, Message: "the worker process exited while the handler was running",
+			err = h.spool.Exit(spool.Exit{Completion: jobs.Completion{JobID: s.JobID, AssignmentID: s.AssignmentID,
+				Outcome: jobs.OutcomeFailed, Reason: entropy.ReasonWorkerError, Message: "the worker process exited while the handler was running",
 				StartedAt: s.At, FinishedAt: time.Now().UTC()}})
 		}
 		if err != nil {
@@ -129,7 +130,7 @@ func (h *handlers) hasWorkspace(id entropy.AssignmentID) bool {
 
 func (h *handlers) spoolID() string { return h.spool.ID() }
 
-func (h *handlers) check(a *entropy.Assignment) error {
+func (h *handlers) check(a *jobs.Assignment) error {
 	if h.conf.Handlers[a.Spec.Handler] == nil {
 		return entropy.Errorf(entropy.CodeInvalid, "this worker has no handler %q", a.Spec.Handler)
 	}
@@ -174,7 +175,7 @@ func (h *handlers) begin(it *supervisor.StartItem, began time.Duration) {
 	it.Reveal()
 	r := h.newRun(it, began)
 	id, spec := it.Assignment.AssignmentID, &it.Assignment.Spec
-	l := deadline.Limits{Trust: it.Trust, Contract: spec.Disconnect.Worker == entropy.DisconnectStop, Grace: spec.Grace.D()}
+	l := deadline.Limits{Trust: it.Trust, Contract: spec.Disconnect.Worker == jobs.DisconnectStop, Grace: spec.Grace.D()}
 	l.Grace = cmp.Or(l.Grace, h.conf.Grace)
 	if r.limit.Store(int64(spec.RunTimeout)); spec.RunTimeout > 0 {
 		l.Timeout = r.began + spec.RunTimeout.D()
@@ -238,7 +239,7 @@ func (h *handlers) updateGrants(_ context.Context, o grantOrder) (grantqueue.Rep
 	return h.grants.Update(o), nil
 }
 
-func (h *handlers) stop(_ context.Context, stops []entropy.StopDirective) error {
+func (h *handlers) stop(_ context.Context, stops []jobs.StopDirective) error {
 	for _, s := range stops {
 		h.starting.Stop(s)
 		h.watch.Obey(s)
@@ -264,7 +265,7 @@ func (h *handlers) held(ctx context.Context) ([]entropy.Held, error) {
 	for i := range held {
 		if r := h.runs[held[i].AssignmentID]; r != nil && !held[i].Spooled {
 			if p := r.progress.Load(); p != nil {
-				held[i].Progress, held[i].Sample = &p.Progress, &entropy.Sample{Reports: p.changes}
+				held[i].Progress, held[i].Sample = &p.Progress, &jobs.Sample{Reports: p.changes}
 			}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -78,7 +79,7 @@ func (h *history) submitSome() {
 			spec = stopping(spec)
 			spec.ConcurrencyKey = "key"
 		case 2:
-			spec.Disconnect.LateResult = entropy.LateDiscard
+			spec.Disconnect.LateResult = jobs.LateDiscard
 		case 3:
 			spec.Env = map[string]string{"PRINT": "out"}
 		}
@@ -110,9 +111,9 @@ func (h *history) unreliableLink(worker int) {
 }
 
 func (h *history) drain(worker int) {
-	h.setWorker(h.nodes[worker].conf.Name, entropy.WorkerDrain)
+	h.setWorker(h.nodes[worker].conf.Name, jobs.WorkerDrain)
 	pass(h.upTo(2 * leaseTTL))
-	h.setWorker(h.nodes[worker].conf.Name, entropy.WorkerResume)
+	h.setWorker(h.nodes[worker].conf.Name, jobs.WorkerResume)
 }
 
 func (h *history) cancelSome(int) {
@@ -166,7 +167,7 @@ func (h *history) finish(t *testing.T) {
 			for a != nil && string(j.Result) != `"`+string(a.id)+`"` {
 				a = a.next
 			}
-			if j.State != entropy.Succeeded || a == nil || a.verdict != entropy.VerdictAccepted || h.output(a, "stdout") != j.Spec.Env["PRINT"] ||
+			if j.State != entropy.Succeeded || a == nil || a.verdict != jobs.VerdictAccepted || h.output(a, "stdout") != j.Spec.Env["PRINT"] ||
 				len(j.Artifacts) != len(j.Spec.Inputs) {
 				t.Errorf("%s is %s with the result %s of %+v; attempts %+v", j.ID, j.State, j.Result, a, j.Attempts)
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/container/containertest"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/project"
@@ -25,8 +26,8 @@ type registrations struct {
 	labels []string // values of the container label; "-" if it was absent
 }
 
-func (r *registrations) Register(ctx context.Context, reg entropy.Registration) (entropy.Registered, error) {
-	label, ok := reg.Labels[entropy.LabelContainer]
+func (r *registrations) Register(ctx context.Context, reg jobs.Registration) (jobs.Registered, error) {
+	label, ok := reg.Labels[jobs.LabelContainer]
 	if !ok {
 		label = "-"
 	}
@@ -51,11 +52,11 @@ func TestRuntimeComesAndGoes(t *testing.T) {
 	rt.Set(t, containertest.Down, "")
 	f := &registrations{fabric: newFabric(t)}
 	f.startNode(Config{Service: f, Exec: true, ContainerRuntime: container.Docker, probe: 20 * time.Millisecond,
-		Labels: map[string]string{entropy.LabelContainer: "invented"}})
+		Labels: map[string]string{jobs.LabelContainer: "invented"}})
 	f.awaitLabel(t, 1, "-")
 	image := script("echo in the image")
 	image.Image = "image"
-	refused := f.submitEdited("a", script("true"), func(a *entropy.Assignment) { a.Spec = image })
+	refused := f.submitEdited("a", script("true"), func(a *jobs.Assignment) { a.Spec = image })
 	f.await(t, "a refusal", func() bool { return refused.refusal != nil })
 	if refused.refusal.Transient {
 		t.Errorf("refusal %+v", refused.refusal)
@@ -75,7 +76,7 @@ func TestRuntimeComesAndGoes(t *testing.T) {
 	f.awaitDone(t, run)
 	f.do(func() {
 		for _, j := range []*attempt{run, done} {
-			if j.completion.Outcome != entropy.OutcomeSucceeded {
+			if j.completion.Outcome != jobs.OutcomeSucceeded {
 				t.Errorf("%+v", j.completion)
 			}
 		}
@@ -113,7 +114,7 @@ func TestAgentKilledBesideContainer(t *testing.T) {
 	}
 	f.awaitDone(t, j)
 	f.do(func() {
-		if j.completes != 1 || j.completion.Outcome != entropy.OutcomeSucceeded || len(j.completion.Artifacts) != 2 {
+		if j.completes != 1 || j.completion.Outcome != jobs.OutcomeSucceeded || len(j.completion.Artifacts) != 2 {
 			t.Errorf("%d completions, %+v", j.completes, j.completion)
 		}
 		if got := f.output(j, "stdout"); got != "before\nafter\n" {

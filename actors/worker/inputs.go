@@ -14,12 +14,13 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/transfer"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 // prepare downloads an assignment's inputs, and the checkpoint that it resumes from, into its workspace.
 // Errors are retryable, except those with CodeInvalid.
-func (n *Node) prepare(ctx context.Context, a *entropy.Assignment) (err error) {
+func (n *Node) prepare(ctx context.Context, a *jobs.Assignment) (err error) {
 	if a.Spec.NeedsTrees() || len(a.Spec.Inputs)+len(a.Checkpoints) > 0 {
 		if transfer.Delay(ctx); ctx.Err() != nil {
 			return ctx.Err()
@@ -39,7 +40,7 @@ func (n *Node) prepare(ctx context.Context, a *entropy.Assignment) (err error) {
 // fetchInputs copies a job's inputs into its input directory, and also into its working directory if that is a
 // fresh one. The two copies are independent, so the job can move, modify or remove one and still has the other.
 // Errors are retryable, except those with CodeInvalid.
-func (n *Node) fetchInputs(ctx context.Context, a *entropy.Assignment) error {
+func (n *Node) fetchInputs(ctx context.Context, a *jobs.Assignment) error {
 	d, err := n.makeDir(a)
 	if err != nil {
 		return err
@@ -67,7 +68,7 @@ func (n *Node) fetchInputs(ctx context.Context, a *entropy.Assignment) error {
 }
 
 // dirOf returns the workspace of an assignment, which its executor owns.
-func (n *Node) dirOf(a *entropy.Assignment) workspace.Dir {
+func (n *Node) dirOf(a *jobs.Assignment) workspace.Dir {
 	if a.Spec.Handler != "" {
 		return n.handlers.root.Dir(a.AssignmentID)
 	}
@@ -75,7 +76,7 @@ func (n *Node) dirOf(a *entropy.Assignment) workspace.Dir {
 }
 
 // makeDir makes the workspace of an assignment that has not started.
-func (n *Node) makeDir(a *entropy.Assignment) (workspace.Dir, error) {
+func (n *Node) makeDir(a *jobs.Assignment) (workspace.Dir, error) {
 	if a.Spec.Handler != "" {
 		return n.handlers.workspace(a.AssignmentID)
 	}
@@ -84,7 +85,7 @@ func (n *Node) makeDir(a *entropy.Assignment) (workspace.Dir, error) {
 }
 
 // dropDir removes the workspace of an assignment that will not start here.
-func (n *Node) dropDir(a *entropy.Assignment) {
+func (n *Node) dropDir(a *jobs.Assignment) {
 	if a.Spec.Handler != "" {
 		n.handlers.remove([]spool.Decision{{AssignmentID: a.AssignmentID}})
 		return
@@ -103,7 +104,7 @@ type inputPlace struct {
 
 // fetchInput copies one input from the cache. It does not use a link, because the job may modify the file.
 func (n *Node) fetchInput(ctx context.Context, places []inputPlace, in *entropy.Input) error {
-	if !entropy.LocalPath(in.Path) {
+	if !jobs.LocalPath(in.Path) {
 		return entropy.Errorf(entropy.CodeInvalid, "%q is not a relative path", in.Path)
 	}
 	if in.Dir {

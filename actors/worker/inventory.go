@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // maxInventoryAge is how long heartbeats continue while the executors cannot list their assignments.
@@ -93,7 +94,7 @@ func (n *Node) estimateInventory(earlier []entropy.Held) []entropy.Held {
 		for id, job := range n.slots.runningOn(ex) {
 			h, listed := all[id]
 			if !listed {
-				h = entropy.Held{JobID: job, AssignmentID: id, Phase: entropy.PhaseInputs} // its setup may not have finished
+				h = entropy.Held{JobID: job, AssignmentID: id, Phase: jobs.PhaseInputs} // its setup may not have finished
 			}
 			h.Spooled = false
 			all[id] = h

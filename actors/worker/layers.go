@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/cache"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/recipe"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -29,7 +30,7 @@ const (
 	mountBytes = 8 << 20
 )
 
-// supportsTrees reports whether the node can run jobs that need [entropy.LabelTrees].
+// supportsTrees reports whether the node can run jobs that need [jobs.LabelTrees].
 func (n *Node) supportsTrees() bool { return n.exec == nil || n.exec.trees() }
 
 func (r *remote) trees() bool {
@@ -87,7 +88,7 @@ func (n *Node) openBlob(ctx context.Context, hash string, offset int64) (io.Read
 
 // fetchLayers downloads a job's project and inputs into the cache and plans its workspace. It copies the layers that
 // the supervisor will not mount. Errors are retryable, except those with CodeInvalid.
-func (n *Node) fetchLayers(ctx context.Context, a *entropy.Assignment) error {
+func (n *Node) fetchLayers(ctx context.Context, a *jobs.Assignment) error {
 	d, err := n.makeDir(a)
 	if err != nil {
 		return err
@@ -106,7 +107,7 @@ func (n *Node) fetchLayers(ctx context.Context, a *entropy.Assignment) error {
 }
 
 // planLayers downloads a job's layers, and saves its plan in a workspace.
-func (n *Node) planLayers(ctx context.Context, a *entropy.Assignment, d workspace.Dir) (plan workspace.Plan, err error) {
+func (n *Node) planLayers(ctx context.Context, a *jobs.Assignment, d workspace.Dir) (plan workspace.Plan, err error) {
 	spec, mount := &a.Spec, n.mounts(&a.Spec)
 	plan = workspace.Plan{InWorkdir: spec.Handler == "" && spec.Cwd == ""}
 	// Checkpoints must be complete without the overlay, which a reboot removes. Jobs rename files from their working
@@ -172,16 +173,16 @@ func (n *Node) readManifest(ctx context.Context, hash string) ([]byte, error) {
 	return text, err
 }
 
-func (n *Node) jobResults(ctx context.Context, a *entropy.Assignment) (entropy.JobResults, error) {
-	service, ok := n.conf.Service.(entropy.ResultWorkerService)
+func (n *Node) jobResults(ctx context.Context, a *jobs.Assignment) (jobs.JobResults, error) {
+	service, ok := n.conf.Service.(jobs.ResultWorkerService)
 	if !ok {
-		return entropy.JobResults{}, entropy.Errorf(entropy.CodeInvalid, "this worker's connection does not support results as inputs")
+		return jobs.JobResults{}, entropy.Errorf(entropy.CodeInvalid, "this worker's connection does not support results as inputs")
 	}
 	return service.JobResults(ctx, entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID})
 }
 
 // fetchInputLayer returns one layer with a job's input files, input trees and any results of other jobs that it uses as inputs.
-func (n *Node) fetchInputLayer(ctx context.Context, a *entropy.Assignment) (workspace.Layer, func(), error) {
+func (n *Node) fetchInputLayer(ctx context.Context, a *jobs.Assignment) (workspace.Layer, func(), error) {
 	var m tree.Manifest
 	inputs := a.Spec.Inputs
 	if a.Spec.TakesResults() {

@@ -3,16 +3,16 @@ package worker
 import (
 	"context"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 // fetchStart returns the layer that a job's working directory starts with. That is its project and, for a --here job, the
 // changes of its earlier attempts and its dependencies.
-func (n *Node) fetchStart(ctx context.Context, a *entropy.Assignment) (workspace.Layer, func(), error) {
+func (n *Node) fetchStart(ctx context.Context, a *jobs.Assignment) (workspace.Layer, func(), error) {
 	if a.Spec.Here == nil || !shipped.HasPredecessors(a) {
 		return n.fetchProject(ctx, a.Spec.Project)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/container/containertest"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/project"
 )
@@ -114,7 +115,7 @@ func TestRenamesBetweenAJobsDirectories(t *testing.T) {
 	f.awaitDone(t, j)
 	f.do(func() {
 		c, changed := j.completion, func(a entropy.Artifact) bool { return a.SHA256 != digest([]byte("old")) }
-		if c == nil || c.Outcome != entropy.OutcomeSucceeded || len(c.Artifacts) != 3 || slices.ContainsFunc(c.Artifacts, changed) {
+		if c == nil || c.Outcome != jobs.OutcomeSucceeded || len(c.Artifacts) != 3 || slices.ContainsFunc(c.Artifacts, changed) {
 			t.Errorf("got %+v: %s", c, f.output(j, "stderr"))
 		} else if _, err := os.Lstat(path.Dir(f.output(j, "stdout"))); err == nil {
 			t.Error("the link to TMPDIR outlasts the job")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/recipe"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -29,10 +30,10 @@ func (f *fabric) storeProject() *entropy.Tree {
 	return &entropy.Tree{Path: "in", SHA256: f.putBlob(m.Encode()), Files: len(files), Size: 3 * mountFiles}
 }
 
-func (f *fabric) mustSucceed(t *testing.T, id string, spec entropy.JobSpec) *entropy.Completion {
+func (f *fabric) mustSucceed(t *testing.T, id string, spec entropy.JobSpec) *jobs.Completion {
 	t.Helper()
 	j := f.submit(id, spec)
-	if f.awaitDone(t, j); j.completion == nil || j.completion.Outcome != entropy.OutcomeSucceeded {
+	if f.awaitDone(t, j); j.completion == nil || j.completion.Outcome != jobs.OutcomeSucceeded {
 		t.Fatalf("%s: %+v, refusal %+v", id, j.completion, j.refusal)
 	}
 	return j.completion

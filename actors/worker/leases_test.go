@@ -7,17 +7,18 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // stopping returns a job with the disconnect policy "stop".
 func stopping(spec entropy.JobSpec) entropy.JobSpec {
-	spec.Disconnect.Worker = entropy.DisconnectStop
+	spec.Disconnect.Worker = jobs.DisconnectStop
 	return spec
 }
 
 func (f *fabric) wantStopped(t *testing.T, a *attempt, reason entropy.Reason) {
 	t.Helper()
-	if f.awaitDone(t, a); a.completion == nil || a.completion.Outcome != entropy.OutcomeStopped || a.completion.Reason != reason {
+	if f.awaitDone(t, a); a.completion == nil || a.completion.Outcome != jobs.OutcomeStopped || a.completion.Reason != reason {
 		t.Errorf("%s ended with %+v, want it stopped for the reason %q", a.job, a.completion, reason)
 	}
 }
@@ -39,7 +40,7 @@ func TestStaleCompletion(t *testing.T) {
 			t.Errorf("after the stale completion the job is %s, with the evidence %+v, %v", j.State, page.Events, err)
 		}
 		j := f.awaitState(t, a, entropy.Succeeded)
-		if j.Attempts[0].Answer != entropy.VerdictSuperseded || j.Attempts[1].Answer != entropy.VerdictAccepted {
+		if j.Attempts[0].Answer != jobs.VerdictSuperseded || j.Attempts[1].Answer != jobs.VerdictAccepted {
 			t.Errorf("attempts: %+v", j.Attempts)
 		}
 	})
@@ -91,7 +92,7 @@ func TestOwnJobIsAssignedAgain(t *testing.T) {
 				var expiry time.Time
 				f.do(func() {
 					if expiry = f.lastBeat.Add(leaseTTL); c.ackWithin > 0 {
-						a.next.edit = func(next *entropy.Assignment) { next.AckTimeout = entropy.Duration(c.ackWithin) }
+						a.next.edit = func(next *jobs.Assignment) { next.AckTimeout = entropy.Duration(c.ackWithin) }
 					}
 					f.fault = func(op string, _ int) fault {
 						if op == "heartbeat" && (a.next.id == "" || time.Since(a.lostAt) < c.silence) {
@@ -135,7 +136,7 @@ func TestContractDuringOutage(t *testing.T) {
 		})
 		f.heal()
 		f.wantStopped(t, stops, entropy.ReasonContract)
-		if f.awaitDone(t, continues); continues.completion.Outcome != entropy.OutcomeSucceeded {
+		if f.awaitDone(t, continues); continues.completion.Outcome != jobs.OutcomeSucceeded {
 			t.Errorf("%+v", continues.completion)
 		}
 	})
@@ -158,7 +159,7 @@ func TestContractByTheLeaseOfTheJob(t *testing.T) {
 		f.conf.LeaseTTL, f.conf.Heartbeat, f.deduct = 24*time.Hour, time.Second, leaseTTL
 		f.startControl()
 		f.startSleeper("w", 1)
-		a := f.submitEdited("a", stopping(sleep(leaseTTL)), func(a *entropy.Assignment) { a.TTL = entropy.Duration(leaseTTL) })
+		a := f.submitEdited("a", stopping(sleep(leaseTTL)), func(a *jobs.Assignment) { a.TTL = entropy.Duration(leaseTTL) })
 		f.wantStopped(t, a, entropy.ReasonContract)
 	})
 }

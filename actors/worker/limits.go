@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // DefaultProcesses is the default limit on a job's processes and threads, when limits are on.
@@ -31,11 +32,11 @@ func (l Limits) validate() error {
 }
 
 // of returns the resource limits that apply to an assignment.
-func (l Limits) of(a *entropy.Assignment) supervisor.Limits {
+func (l Limits) of(a *jobs.Assignment) supervisor.Limits {
 	if !l.On {
 		return supervisor.Limits{}
 	}
-	return supervisor.Limits{Memory: int64(a.Resources[entropy.ResourceMemory] / entropy.Unit), CPU: a.Resources[entropy.ResourceCPU],
+	return supervisor.Limits{Memory: int64(a.Resources[jobs.ResourceMemory] / entropy.Unit), CPU: a.Resources[entropy.ResourceCPU],
 		Processes: l.processes(), FileSize: l.FileSize, Tame: !l.Sudo}
 }
 

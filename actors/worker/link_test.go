@@ -10,6 +10,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/worker/cache"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -29,19 +32,19 @@ type link struct {
 
 	calls       map[string]int // by operation, including those that failed
 	incarnation uint64
-	registered  entropy.Registration // the latest that succeeded
+	registered  jobs.Registration // the latest that succeeded
 	beats       int
 	lastBeat    time.Time
 	lastHeld    []entropy.Held
-	lastClaim   entropy.ClaimRequest
+	lastClaim   jobs.ClaimRequest
 	disturbed   time.Time // when the latest fault began
 	node        *Node     // the worker's latest agent
 }
 
 var _ interface {
-	entropy.WorkerService
-	entropy.ResultWorkerService
-	entropy.TunnelWorkerService
+	service.WorkerService
+	jobs.ResultWorkerService
+	jobs.TunnelWorkerService
 } = (*link)(nil)
 
 // fault is a failure injected into one call.
@@ -98,7 +101,7 @@ func call[Q, R any](ctx context.Context, l *link, op string, q Q, method func(*a
 	if err := l.inject(ctx, x, refused, stale, slowCall); err != nil {
 		return none, err
 	}
-	reply, err := method(sys, entropy.WithPrincipal(ctx, entropy.Principal{Role: entropy.RoleWorker, Name: string(l.name)}), q)
+	reply, err := method(sys, core.WithPrincipal(ctx, core.Principal{Role: core.RoleWorker, Name: string(l.name)}), q)
 	l.f.do(func() {
 		for _, observe := range observers {
 			if err == nil {
@@ -133,22 +136,22 @@ func (l *link) inject(ctx context.Context, x fault, due ...fault) error {
 	}
 }
 
-func (l *link) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
+func (l *link) Register(ctx context.Context, r jobs.Registration) (jobs.Registered, error) {
 	l.f.do(func() { l.f.expiring.Store(l.incarnation > 0) })
-	return call(ctx, l, "register", r, (*actors.System).Register, func(reg *entropy.Registered) {
+	return call(ctx, l, "register", r, (*actors.System).Register, func(reg *jobs.Registered) {
 		l.incarnation, l.registered = reg.Incarnation, r
 		reg.Grants, reg.Attachments = reg.Grants && !l.noGrants, reg.Attachments && !l.noAttachments
 	})
 }
 
-func (l *link) Claim(ctx context.Context, r entropy.ClaimRequest) (entropy.ClaimReply, error) {
+func (l *link) Claim(ctx context.Context, r jobs.ClaimRequest) (jobs.ClaimReply, error) {
 	l.f.do(func() {
 		if last := l.lastClaim; last.Incarnation == r.Incarnation && last.ClaimSeq == r.ClaimSeq && last.Want != r.Want {
 			l.f.t.Errorf("claim %+v was repeated as %+v", last, r)
 		}
 		l.lastClaim = r
 	})
-	return call(ctx, l, "claim", r, (*actors.System).Claim, func(reply *entropy.ClaimReply) {
+	return call(ctx, l, "claim", r, (*actors.System).Claim, func(reply *jobs.ClaimReply) {
 		reply.Assignments, reply.Ahead = slices.Clone(reply.Assignments), slices.Clone(reply.Ahead)
 		var items []entropy.Held
 		for i, a := range reply.Assignments {
@@ -157,13 +160,13 @@ func (l *link) Claim(ctx context.Context, r entropy.ClaimRequest) (entropy.Claim
 				edit(&reply.Assignments[i])
 			}
 		}
-		reply.Ahead = slices.DeleteFunc(reply.Ahead, func(a entropy.Assignment) bool { return l.f.upcoming[a.JobID].edit != nil })
+		reply.Ahead = slices.DeleteFunc(reply.Ahead, func(a jobs.Assignment) bool { return l.f.upcoming[a.JobID].edit != nil })
 		slices.SortFunc(items, func(a, b entropy.Held) int { return cmp.Compare(a.AssignmentID, b.AssignmentID) }) // a repeat may have another order
 		l.f.check.Claimed(l.name, r.Incarnation, r.ClaimSeq, items)
 	})
 }
 
-func (l *link) Ack(ctx context.Context, r entropy.AckRequest) ([]entropy.ItemResult, error) {
+func (l *link) Ack(ctx context.Context, r jobs.AckRequest) ([]jobs.ItemResult, error) {
 	l.f.do(func() {
 		for _, h := range r.Ended {
 			l.f.check.Vacated(h)
@@ -172,8 +175,8 @@ func (l *link) Ack(ctx context.Context, r entropy.AckRequest) ([]entropy.ItemRes
 	return call(ctx, l, "ack", r, (*actors.System).Ack)
 }
 
-func (l *link) Refuse(ctx context.Context, r entropy.RefuseRequest) ([]entropy.ItemResult, error) {
-	return call(ctx, l, "refuse", r, (*actors.System).Refuse, func(*[]entropy.ItemResult) {
+func (l *link) Refuse(ctx context.Context, r jobs.RefuseRequest) ([]jobs.ItemResult, error) {
+	return call(ctx, l, "refuse", r, (*actors.System).Refuse, func(*[]jobs.ItemResult) {
 		for _, item := range r.Items {
 			if a := l.f.byID[item.AssignmentID]; a != nil {
 				if a.refusal = &item; a.acked {
@@ -184,25 +187,25 @@ func (l *link) Refuse(ctx context.Context, r entropy.RefuseRequest) ([]entropy.I
 	})
 }
 
-func (l *link) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.HeartbeatReply, error) {
+func (l *link) Heartbeat(ctx context.Context, h jobs.Heartbeat) (jobs.HeartbeatReply, error) {
 	l.f.do(func() {
 		for _, held := range h.Held {
-			if held.Phase == entropy.PhaseSent {
+			if held.Phase == jobs.PhaseSent {
 				l.f.check.Vacated(held)
 			}
 		}
 	})
-	return call(ctx, l, "heartbeat", h, (*actors.System).Heartbeat, func(reply *entropy.HeartbeatReply) {
+	return call(ctx, l, "heartbeat", h, (*actors.System).Heartbeat, func(reply *jobs.HeartbeatReply) {
 		l.beats, l.lastBeat, l.lastHeld = l.beats+1, time.Now(), h.Held
 		reply.Deduct += entropy.Duration(l.deduct)
 	})
 }
 
-func (l *link) Directives(ctx context.Context, q entropy.DirectivesRequest) (entropy.Directives, error) {
+func (l *link) Directives(ctx context.Context, q jobs.DirectivesRequest) (jobs.Directives, error) {
 	return call(ctx, l, "directives", q, (*actors.System).Directives)
 }
 
-func (l *link) Complete(ctx context.Context, r entropy.CompleteRequest) ([]entropy.CompletionReply, error) {
+func (l *link) Complete(ctx context.Context, r jobs.CompleteRequest) ([]jobs.CompletionReply, error) {
 	l.f.do(func() {
 		for _, c := range r.Items {
 			if (c.SpoolID == "" || c.CompletionSeq == 0) && (c.Delivery == nil || !c.Delivery.Recovered) {
@@ -213,7 +216,7 @@ func (l *link) Complete(ctx context.Context, r entropy.CompleteRequest) ([]entro
 			}
 		}
 	})
-	return call(ctx, l, "complete", r, (*actors.System).Complete, func(replies *[]entropy.CompletionReply) {
+	return call(ctx, l, "complete", r, (*actors.System).Complete, func(replies *[]jobs.CompletionReply) {
 		for i, reply := range *replies {
 			if r.Items[i].Delivery != nil {
 				continue
@@ -227,14 +230,14 @@ func (l *link) Complete(ctx context.Context, r entropy.CompleteRequest) ([]entro
 	})
 }
 
-func (l *link) Leave(ctx context.Context, r entropy.LeaveRequest) error {
-	_, err := call(ctx, l, "leave", r, func(s *actors.System, ctx context.Context, r entropy.LeaveRequest) (any, error) {
+func (l *link) Leave(ctx context.Context, r jobs.LeaveRequest) error {
+	_, err := call(ctx, l, "leave", r, func(s *actors.System, ctx context.Context, r jobs.LeaveRequest) (any, error) {
 		return nil, s.Leave(ctx, r)
 	})
 	return err
 }
 
-func (l *link) StageArtifact(ctx context.Context, u entropy.ArtifactUpload, r io.Reader) (int64, error) {
+func (l *link) StageArtifact(ctx context.Context, u jobs.ArtifactUpload, r io.Reader) (int64, error) {
 	return call(ctx, l, "stage", r, func(s *actors.System, ctx context.Context, r io.Reader) (int64, error) {
 		return s.StageArtifact(ctx, u, l.slow(ctx, io.NopCloser(r)))
 	})
@@ -246,7 +249,7 @@ func (l *link) StageArtifacts(ctx context.Context, job entropy.JobID, a entropy.
 	})
 }
 
-func (l *link) AppendLog(ctx context.Context, u entropy.LogUpload, p []byte) (int64, error) {
+func (l *link) AppendLog(ctx context.Context, u jobs.LogUpload, p []byte) (int64, error) {
 	return call(ctx, l, "log", p, func(s *actors.System, ctx context.Context, p []byte) (int64, error) { return s.AppendLog(ctx, u, p) })
 }
 
@@ -294,8 +297,8 @@ func (r slowReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (l *link) OfferCheckpoint(ctx context.Context, o entropy.CheckpointOffer) error {
-	_, err := call(ctx, l, "offer", o, func(s *actors.System, ctx context.Context, o entropy.CheckpointOffer) (any, error) {
+func (l *link) OfferCheckpoint(ctx context.Context, o jobs.CheckpointOffer) error {
+	_, err := call(ctx, l, "offer", o, func(s *actors.System, ctx context.Context, o jobs.CheckpointOffer) (any, error) {
 		return nil, s.OfferCheckpoint(ctx, o)
 	}, func(*any) {
 		if a := l.f.byID[o.AssignmentID]; o.Refused != "" {
@@ -305,7 +308,7 @@ func (l *link) OfferCheckpoint(ctx context.Context, o entropy.CheckpointOffer) e
 	return err
 }
 
-func (l *link) PutCheckpointPart(ctx context.Context, u entropy.CheckpointUpload, r io.Reader) error {
+func (l *link) PutCheckpointPart(ctx context.Context, u jobs.CheckpointUpload, r io.Reader) error {
 	_, err := call(ctx, l, "part", r, func(s *actors.System, ctx context.Context, r io.Reader) (any, error) {
 		return nil, s.PutCheckpointPart(ctx, u, r)
 	})
@@ -315,8 +318,8 @@ func (l *link) PutCheckpointPart(ctx context.Context, u entropy.CheckpointUpload
 	return err
 }
 
-func (l *link) CommitCheckpoint(ctx context.Context, c entropy.CheckpointCommit) (entropy.CheckpointReply, error) {
-	return call(ctx, l, "commit", c, (*actors.System).CommitCheckpoint, func(reply *entropy.CheckpointReply) {
+func (l *link) CommitCheckpoint(ctx context.Context, c jobs.CheckpointCommit) (jobs.CheckpointReply, error) {
+	return call(ctx, l, "commit", c, (*actors.System).CommitCheckpoint, func(reply *jobs.CheckpointReply) {
 		if a := l.f.byID[c.AssignmentID]; !reply.Repeat && len(reply.Missing) == 0 {
 			a.saved = append(a.saved, c.Manifest)
 		}
@@ -329,11 +332,11 @@ func (l *link) OpenCheckpointPart(ctx context.Context, job entropy.JobID, a entr
 	})
 }
 
-func (l *link) JobResults(ctx context.Context, h entropy.Held) (entropy.JobResults, error) {
+func (l *link) JobResults(ctx context.Context, h entropy.Held) (jobs.JobResults, error) {
 	return call(ctx, l, "results", h, (*actors.System).JobResults)
 }
 
-func (l *link) TunnelOrders(ctx context.Context, q entropy.TunnelPoll) (entropy.TunnelOrders, error) {
+func (l *link) TunnelOrders(ctx context.Context, q jobs.TunnelPoll) (jobs.TunnelOrders, error) {
 	return call(ctx, l, "tunnels", q, (*actors.System).TunnelOrders)
 }
 

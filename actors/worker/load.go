@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -29,7 +29,7 @@ func (s *session) measure() {
 			return // no /proc/stat on this system
 		}
 		memory, available := system.Memory()
-		l := &entropy.Load{CPU: now.since(before), MemoryUsed: memory - available, GPUs: s.gpuLoad()}
+		l := &jobs.Load{CPU: now.since(before), MemoryUsed: memory - available, GPUs: s.gpuLoad()}
 		before = now
 		l.DiskFree, _ = system.Free(s.n.conf.DataDir) // 0 means unknown
 		s.load.Store(l)
@@ -42,7 +42,7 @@ func (s *session) measure() {
 }
 
 // gpuLoad samples the GPUs only while a job holds one, so that idle GPUs can sleep.
-func (s *session) gpuLoad() []entropy.GPULoad {
+func (s *session) gpuLoad() []jobs.GPULoad {
 	found := s.n.gpus.seen()
 	if len(found.Devices()) == 0 || !s.n.slots.useGPUs() {
 		return nil
@@ -55,7 +55,7 @@ func (s *session) gpuLoad() []entropy.GPULoad {
 }
 
 // shareGPUs passes GPU readings to the supervisor, which adds them to the resource samples of running jobs.
-func (s *session) shareGPUs(readings map[string]entropy.GPUSample) {
+func (s *session) shareGPUs(readings map[string]jobs.GPUSample) {
 	if s.n.exec == nil {
 		return
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
 	"github.com/entropy-fabric/entropy/actors/worker/guest"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -29,21 +30,21 @@ func (n *Node) supportsMultiNode() bool {
 
 // takeMember prepares and starts one member of a multi-node job. It fetches the inputs before the ACK, because all
 // members start as soon as the last one has ACKed.
-func (s *session) takeMember(a entropy.Assignment) {
+func (s *session) takeMember(a jobs.Assignment) {
 	f := s.n.beginFetch(s.ctx, a.AssignmentID)
 	defer f.end()
 	f.committed.Store(true)
 	ctx := f.ctx
 	s.n.slots.acked(a.AssignmentID, 0) // include it in heartbeats from now on
 	err := s.n.equip(ctx, &a)
-	var place entropy.MemberPlace
+	var place jobs.MemberPlace
 	if err == nil {
 		place, err = s.n.place(&a)
 		defer s.n.keys.Delete(a.AssignmentID)
 	}
 	if err != nil {
 		s.n.dropDir(&a)
-		s.refuse([]entropy.Refusal{refusal(&a, err, entropy.ErrorCode(err) != entropy.CodeInvalid)})
+		s.refuse([]jobs.Refusal{refusal(&a, err, entropy.ErrorCode(err) != entropy.CodeInvalid)})
 		return
 	}
 	a.Places = s.join(ctx, &a, place)
@@ -58,7 +59,7 @@ func (s *session) takeMember(a entropy.Assignment) {
 		s.n.slots.release(a.AssignmentID)
 		return
 	}
-	s.start([]entropy.Assignment{a}, stopped)
+	s.start([]jobs.Assignment{a}, stopped)
 	if a.Spec.Setup != nil {
 		retry.Wake(s.n.evac.news) // send a heartbeat early, because the other members wait for news of this one's setup
 	}
@@ -66,8 +67,8 @@ func (s *session) takeMember(a entropy.Assignment) {
 
 // join repeats a member's ACK until all members of the job have ACKed, and returns their addresses. It returns nil
 // if the attempt will not start.
-func (s *session) join(ctx context.Context, a *entropy.Assignment, place entropy.MemberPlace) []entropy.MemberPlace {
-	req := entropy.AckRequest{Incarnation: s.reg.Incarnation, Items: []entropy.Held{{JobID: a.JobID, AssignmentID: a.AssignmentID, Place: &place}}}
+func (s *session) join(ctx context.Context, a *jobs.Assignment, place jobs.MemberPlace) []jobs.MemberPlace {
+	req := jobs.AckRequest{Incarnation: s.reg.Incarnation, Items: []entropy.Held{{JobID: a.JobID, AssignmentID: a.AssignmentID, Place: &place}}}
 	for wait := newBackoff(); ctx.Err() == nil; {
 		sent, began := boottime.Now(), time.Now()
 		cctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -104,12 +105,12 @@ const (
 
 // place chooses the address at which the other members reach an assignment. It picks a free port, and reserves it for
 // as long as the assignment holds its slot.
-func (n *Node) place(a *entropy.Assignment) (entropy.MemberPlace, error) {
+func (n *Node) place(a *jobs.Assignment) (jobs.MemberPlace, error) {
 	public := ""
 	if a.LaunchesFirst() {
 		private, known, err := guest.NewKey()
 		if err != nil {
-			return entropy.MemberPlace{}, err
+			return jobs.MemberPlace{}, err
 		}
 		public = known
 		n.keys.Store(a.AssignmentID, private)
@@ -123,14 +124,14 @@ func (n *Node) place(a *entropy.Assignment) (entropy.MemberPlace, error) {
 		if err != nil {
 			continue
 		}
-		place := entropy.MemberPlace{Address: n.address(), Port: port, Key: public, CPUs: a.Resources[entropy.ResourceCPU],
+		place := jobs.MemberPlace{Address: n.address(), Port: port, Key: public, CPUs: a.Resources[entropy.ResourceCPU],
 			Restored: checkpoint.At(n.exec.root.Dir(a.AssignmentID).Path()).Origin()}
 		if a.Spec.Batch != nil {
 			place.Worker = n.conf.Name
 		}
 		return place, l.Close()
 	}
-	return entropy.MemberPlace{}, entropy.Errorf(entropy.CodeUnavailable, "this worker has no free port between %d and %d", firstPort, lastPort)
+	return jobs.MemberPlace{}, entropy.Errorf(entropy.CodeUnavailable, "this worker has no free port between %d and %d", firstPort, lastPort)
 }
 
 // keyOf returns the private key of a member that is about to start, or nil.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // shortBeat is the heartbeat interval while a job's setup command runs, or an upload holds a slot. The members of a
@@ -17,11 +18,11 @@ const shortBeat = time.Second
 // proceed argument lists the members that may start. It also records whether any held assignment is still in its setup.
 func (s *session) followSetups(ctx context.Context, held []entropy.Held, proceed []entropy.AssignmentID) {
 	for _, h := range held {
-		if h.Phase == entropy.PhaseSetup || h.Phase == entropy.PhaseReady {
+		if h.Phase == jobs.PhaseSetup || h.Phase == jobs.PhaseReady {
 			s.beatSoon = true
 			s.n.slots.restartTerms(h.AssignmentID, boottime.Now())
 		}
-		if h.Phase == entropy.PhaseReady && !s.reg.Samples { // an older control plane would never tell the member to proceed
+		if h.Phase == jobs.PhaseReady && !s.reg.Samples { // an older control plane would never tell the member to proceed
 			proceed = append(proceed, h.AssignmentID)
 		}
 	}

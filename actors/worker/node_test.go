@@ -23,6 +23,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/container/containertest"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/bootclock"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 )
@@ -161,7 +162,7 @@ func TestCommandEndToEnd(t *testing.T) {
 	j := f.submit("a", spec)
 	f.awaitDone(t, j)
 	f.do(func() {
-		if j.completion.Outcome != entropy.OutcomeSucceeded || len(j.completion.Artifacts) != 3 || !j.acked {
+		if j.completion.Outcome != jobs.OutcomeSucceeded || len(j.completion.Artifacts) != 3 || !j.acked {
 			t.Errorf("completion %+v", j.completion)
 		}
 		if out, errs := f.output(j, "stdout"), f.output(j, "stderr"); out != "hello\n" || errs != "warn\n" {
@@ -244,7 +245,7 @@ func TestRefusedBeforeAck(t *testing.T) {
 		"d": {entropy.JobSpec{Handler: "unknown"}, `no handler "unknown"`, false},
 		"e": {blob, "arrived as", false},
 	} {
-		j := f.submitEdited(id, script("true"), func(a *entropy.Assignment) { a.Spec = c.spec })
+		j := f.submitEdited(id, script("true"), func(a *jobs.Assignment) { a.Spec = c.spec })
 		f.awaitDone(t, j)
 		f.do(func() {
 			if j.refusal == nil || j.acked || !strings.Contains(j.refusal.Message, c.msg) || j.refusal.Transient != c.transient {
@@ -273,7 +274,7 @@ func TestInputs(t *testing.T) {
 		j := f.submit(id, spec)
 		f.awaitDone(t, j)
 		f.do(func() {
-			if got := f.output(j, "stdout"); got != want || j.completion.Outcome != entropy.OutcomeSucceeded {
+			if got := f.output(j, "stdout"); got != want || j.completion.Outcome != jobs.OutcomeSucceeded {
 				t.Errorf("%s: %q, %+v", id, got, j.completion)
 			}
 		})
@@ -322,7 +323,7 @@ func TestEmptyInputDirectories(t *testing.T) {
 	j := f.submit("a", spec)
 	f.awaitDone(t, j)
 	f.do(func() {
-		if got := f.output(j, "stdout"); got != ".\n./in\n./in/deep\n./in/deep/est\n./in/out\n" || j.completion.Outcome != entropy.OutcomeSucceeded {
+		if got := f.output(j, "stdout"); got != ".\n./in\n./in/deep\n./in/deep/est\n./in/out\n" || j.completion.Outcome != jobs.OutcomeSucceeded {
 			t.Errorf("%q, %+v", got, j.completion)
 		}
 	})
@@ -331,17 +332,17 @@ func TestEmptyInputDirectories(t *testing.T) {
 // overruling is a control plane that answers a job's first completions with scripted verdicts.
 type overruling struct {
 	*fabric
-	verdicts map[entropy.JobID][]entropy.Verdict // guarded by mu
+	verdicts map[entropy.JobID][]jobs.Verdict // guarded by mu
 }
 
-func (o overruling) Complete(ctx context.Context, r entropy.CompleteRequest) ([]entropy.CompletionReply, error) {
-	var scripted []entropy.CompletionReply
+func (o overruling) Complete(ctx context.Context, r jobs.CompleteRequest) ([]jobs.CompletionReply, error) {
+	var scripted []jobs.CompletionReply
 	o.do(func() {
-		r.Items = slices.DeleteFunc(slices.Clone(r.Items), func(c entropy.Completion) bool {
+		r.Items = slices.DeleteFunc(slices.Clone(r.Items), func(c jobs.Completion) bool {
 			next := o.verdicts[c.JobID]
 			if len(next) > 0 {
 				o.byID[c.AssignmentID].completes++
-				scripted, o.verdicts[c.JobID] = append(scripted, entropy.CompletionReply{AssignmentID: c.AssignmentID, Verdict: next[0]}), next[1:]
+				scripted, o.verdicts[c.JobID] = append(scripted, jobs.CompletionReply{AssignmentID: c.AssignmentID, Verdict: next[0]}), next[1:]
 			}
 			return len(next) > 0
 		})
@@ -356,11 +357,11 @@ func (o overruling) Complete(ctx context.Context, r entropy.CompleteRequest) ([]
 func TestVerdicts(t *testing.T) {
 	virtually(t, func(t *testing.T, f *fabric) {
 		f.noAttachments = true
-		service := overruling{f, map[entropy.JobID][]entropy.Verdict{
-			"retry": {entropy.VerdictRetry, entropy.VerdictRetry},
-			"again": {entropy.VerdictReupload},
-			"never": slices.Repeat([]entropy.Verdict{entropy.VerdictReupload}, 4),
-			"lost":  {entropy.VerdictNotFound},
+		service := overruling{f, map[entropy.JobID][]jobs.Verdict{
+			"retry": {jobs.VerdictRetry, jobs.VerdictRetry},
+			"again": {jobs.VerdictReupload},
+			"never": slices.Repeat([]jobs.Verdict{jobs.VerdictReupload}, 4),
+			"lost":  {jobs.VerdictNotFound},
 		}}
 		n := f.startNode(Config{Service: service, Slots: 10, Handlers: map[string]Handler{
 			"plain": func(context.Context, *Run) (any, error) { return "ok", nil },
@@ -380,10 +381,10 @@ func TestVerdicts(t *testing.T) {
 			if retry.completes != 3 || string(retry.completion.Result) != `"ok"` {
 				t.Errorf("retry: %d completions, %+v", retry.completes, retry.completion)
 			}
-			if again.completes != 2 || again.completion.Outcome != entropy.OutcomeSucceeded {
+			if again.completes != 2 || again.completion.Outcome != jobs.OutcomeSucceeded {
 				t.Errorf("reupload: %d completions, %+v", again.completes, again.completion)
 			}
-			if never.completion.Outcome != entropy.OutcomeFailed || never.completion.Reason != entropy.ReasonArtifact || never.completes != 5 {
+			if never.completion.Outcome != jobs.OutcomeFailed || never.completion.Reason != entropy.ReasonArtifact || never.completes != 5 {
 				t.Errorf("wrong uploads: %d completions, %+v", never.completes, never.completion)
 			}
 		})
@@ -409,7 +410,7 @@ func TestStopDirective(t *testing.T) {
 		f.cancel(a)
 		f.wantStopped(t, a, entropy.ReasonCancel)
 		f.wantStopped(t, b, entropy.ReasonDeadline)
-		if f.awaitDone(t, c); c.completion.Outcome != entropy.OutcomeFailed || c.completion.Reason != entropy.ReasonTimeout {
+		if f.awaitDone(t, c); c.completion.Outcome != jobs.OutcomeFailed || c.completion.Reason != entropy.ReasonTimeout {
 			t.Errorf("c: %+v", c.completion)
 		}
 	})
@@ -423,7 +424,7 @@ func TestHandlerFailures(t *testing.T) {
 			"panic":     func(context.Context, *Run) (any, error) { panic("boom") },
 			"error":     func(context.Context, *Run) (any, error) { return nil, errors.New("no luck") },
 			"permanent": func(context.Context, *Run) (any, error) { return nil, Permanent(errors.New("never")) },
-			"large":     func(context.Context, *Run) (any, error) { return strings.Repeat("x", entropy.MaxResult), nil },
+			"large":     func(context.Context, *Run) (any, error) { return strings.Repeat("x", jobs.MaxResult), nil },
 			"nojson":    func(context.Context, *Run) (any, error) { return func() {}, nil },
 			"echo": func(_ context.Context, r *Run) (any, error) {
 				fmt.Fprintln(r.Stdout(), "out")
@@ -439,7 +440,7 @@ func TestHandlerFailures(t *testing.T) {
 			f.awaitDone(t, j)
 			f.do(func() {
 				c := j.completion
-				if c.Outcome != entropy.OutcomeFailed || c.ExitCode == nil || *c.ExitCode != want.code || !strings.Contains(c.Message, want.msg) || c.Permanent != (h == "permanent") {
+				if c.Outcome != jobs.OutcomeFailed || c.ExitCode == nil || *c.ExitCode != want.code || !strings.Contains(c.Message, want.msg) || c.Permanent != (h == "permanent") {
 					t.Errorf("%s: %+v", h, c)
 				}
 			})

@@ -12,11 +12,12 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
 // findOrigin identifies the node's host and data directory. The caller holds the agent's lock.
-func (n *Node) findOrigin() (entropy.WorkerOrigin, error) {
+func (n *Node) findOrigin() (jobs.WorkerOrigin, error) {
 	o, err := lockOrigin(n.conf.DataDir)
 	if err != nil {
 		return o, fmt.Errorf("identify the worker's data directory: %w", err)
@@ -27,12 +28,12 @@ func (n *Node) findOrigin() (entropy.WorkerOrigin, error) {
 }
 
 // lockOrigin returns the device and inode of the agent's lock file in a state directory.
-func lockOrigin(state string) (entropy.WorkerOrigin, error) {
+func lockOrigin(state string) (jobs.WorkerOrigin, error) {
 	var st syscall.Stat_t
 	if err := syscall.Stat(filepath.Join(state, "agent.lock"), &st); err != nil {
-		return entropy.WorkerOrigin{}, err
+		return jobs.WorkerOrigin{}, err
 	}
-	return entropy.WorkerOrigin{Device: fmt.Sprint(st.Dev), Inode: fmt.Sprint(st.Ino)}, nil
+	return jobs.WorkerOrigin{Device: fmt.Sprint(st.Dev), Inode: fmt.Sprint(st.Ino)}, nil
 }
 
 // hardwareAddress returns the lowest permanent address of the physical network interfaces in a

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves J-11, L-2, W-3, W-5: the supervisor follows the agent's leases and directives. It kills a command that must not
@@ -22,7 +23,7 @@ func TestCommandsDuringOutage(t *testing.T) {
 	f := newFabric(t)
 	n := f.startNode(Config{Exec: true})
 	continues, pidFile := f.submit("continues", script("sleep 600")), t.TempDir()+"/pid"
-	stops := f.submitEdited("stops", stopping(script(`trap "" TERM; echo $$ >`+pidFile+`; sleep 600`)), func(a *entropy.Assignment) { a.TTL = entropy.Duration(2 * time.Second) })
+	stops := f.submitEdited("stops", stopping(script(`trap "" TERM; echo $$ >`+pidFile+`; sleep 600`)), func(a *jobs.Assignment) { a.TTL = entropy.Duration(2 * time.Second) })
 	f.await(t, "both jobs in a heartbeat", func() bool { return len(f.lastHeld) == 2 || stops.verdict != "" })
 	f.cut()
 	f.await(t, "the end of a job", func() bool { return n.Stats().Spooled == 1 || stops.verdict != "" })
@@ -75,7 +76,7 @@ func TestSupervisorKilled(t *testing.T) {
 	}
 	f.awaitDone(t, a)
 	f.do(func() {
-		if a.completion == nil || a.completion.Outcome != entropy.OutcomeFailed || a.completion.Reason != entropy.ReasonWorkerError {
+		if a.completion == nil || a.completion.Outcome != jobs.OutcomeFailed || a.completion.Reason != entropy.ReasonWorkerError {
 			t.Errorf("%s %+v", a.verdict, a.completion)
 		}
 	})
@@ -111,7 +112,7 @@ func TestFullDiskTakesNoWork(t *testing.T) {
 				t.Errorf("%d claims with a full disk", f.calls["claim"])
 			}
 		})
-		a := entropy.Assignment{JobID: j.job, AssignmentID: "a", Spec: f.job(j).Spec}
+		a := jobs.Assignment{JobID: j.job, AssignmentID: "a", Spec: f.job(j).Spec}
 		if err := n.preflight(&a, n.fit()); entropy.ErrorCode(err) != entropy.CodeUnavailable || !strings.Contains(err.Error(), "disk is full") {
 			t.Errorf("preflight: %v", err)
 		}
@@ -124,7 +125,7 @@ func TestContractDiesWithSupervisor(t *testing.T) {
 	f := newFabric(t)
 	n := f.startNode(Config{Exec: true})
 	dir := t.TempDir()
-	spec := entropy.JobSpec{Command: []string{"/bin/sh", "-c", fmt.Sprintf("echo $$ > %s/pid; exec sleep 600", dir)}, Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}}
+	spec := entropy.JobSpec{Command: []string{"/bin/sh", "-c", fmt.Sprintf("echo $$ > %s/pid; exec sleep 600", dir)}, Disconnect: entropy.Disconnect{Worker: jobs.DisconnectStop}}
 	f.submit("a", spec)
 	pid := awaitLine(t, dir+"/pid")
 	fd, err := pidfd(pid)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/pace"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -49,7 +50,7 @@ func newPacer() *pacer {
 }
 
 // begin starts scheduling checkpoint requests for a command that is about to run, if its job has a checkpoint signal.
-func (p *pacer) begin(a *entropy.Assignment, now time.Duration) {
+func (p *pacer) begin(a *jobs.Assignment, now time.Duration) {
 	policy := a.Spec.Checkpoint
 	if policy.SignalName() == "" || a.Guest() {
 		return
@@ -93,7 +94,7 @@ func (p *pacer) lookUp(id entropy.AssignmentID) (paced, bool) {
 // relay records the control plane's request that a job save a checkpoint because another of its members is being
 // evacuated. It reports whether to signal the job: only once per evacuation, and not while an earlier request is
 // unanswered.
-func (p *pacer) relay(d entropy.SaveDirective) bool {
+func (p *pacer) relay(d jobs.SaveDirective) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	j := p.state.Jobs[d.AssignmentID]
@@ -142,7 +143,7 @@ func (p *pacer) saved(id entropy.AssignmentID, at time.Duration) {
 
 // schedule returns the checkpoint interval and the figures it is based on, or nil if the job gets no periodic
 // requests.
-func (p *pacer) schedule(id entropy.AssignmentID) *entropy.SaveSchedule {
+func (p *pacer) schedule(id entropy.AssignmentID) *jobs.SaveSchedule {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	j := p.state.Jobs[id]
@@ -152,7 +153,7 @@ func (p *pacer) schedule(id entropy.AssignmentID) *entropy.SaveSchedule {
 	// A multi-node job stops when any member fails, so divide the mean time between failures (MTBF) by the number of
 	// members. This assumes that the other hosts fail as often as this one.
 	cost, mtbf := j.Cost.Estimate(), p.state.History.MTBF()/time.Duration(max(j.Members, 1))
-	return &entropy.SaveSchedule{Interval: entropy.Duration(cmp.Or(j.Fixed, pace.Interval(cost, mtbf))), Fixed: j.Fixed > 0,
+	return &jobs.SaveSchedule{Interval: entropy.Duration(cmp.Or(j.Fixed, pace.Interval(cost, mtbf))), Fixed: j.Fixed > 0,
 		Cost: entropy.Duration(cost.Round(time.Millisecond)), Saves: j.Cost.Saves, MTBF: entropy.Duration(mtbf.Round(time.Minute)), NoHandler: j.retryAt > 0}
 }
 

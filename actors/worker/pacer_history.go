@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/pace"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
@@ -76,7 +77,7 @@ func (p *pacer) encode(now time.Duration, running bool) ([]byte, error) {
 }
 
 // noteLosses counts a host failure if the control plane has superseded an assignment that still runs.
-func (n *Node) noteLosses(stops []entropy.StopDirective) {
+func (n *Node) noteLosses(stops []jobs.StopDirective) {
 	for _, s := range stops {
 		if s.Reason == entropy.ReasonSuperseded && n.slots.has(s.AssignmentID) {
 			n.pacer.lost(boottime.Now())

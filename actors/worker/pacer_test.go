@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/pace"
 )
 
@@ -15,7 +16,7 @@ import (
 func pacerWithJob(members, rank int) *pacer {
 	p := newPacer()
 	p.resume(pacerState{}, "boot-1", 0, true)
-	p.begin(&entropy.Assignment{AssignmentID: "a", Members: members, Rank: rank, Spec: entropy.JobSpec{Checkpoint: &entropy.CheckpointPolicy{Signal: "usr1"}}}, 0)
+	p.begin(&jobs.Assignment{AssignmentID: "a", Members: members, Rank: rank, Spec: entropy.JobSpec{Checkpoint: &entropy.CheckpointPolicy{Signal: "usr1"}}}, 0)
 	return p
 }
 

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // programCheckAge is how long a successful check of a program also covers equal grants: about the time to take one claim.
@@ -19,7 +19,7 @@ type programCheck struct {
 }
 
 // do calls check, unless an equal grant has just passed it.
-func (c *programCheck) do(a *entropy.Assignment, check func() error) error {
+func (c *programCheck) do(a *jobs.Assignment, check func() error) error {
 	s := &a.Spec
 	if a.Grant.Slots == 0 || s.Array == nil || len(s.Command) == 0 {
 		return check()

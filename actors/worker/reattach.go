@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -13,7 +14,7 @@ import (
 
 // awaitEarlierAttempt returns a channel that is closed when an earlier attempt of the assignment's job no longer needs
 // to be waited for. It returns nil if the worker holds no such attempt.
-func (n *Node) awaitEarlierAttempt(a *entropy.Assignment) <-chan struct{} {
+func (n *Node) awaitEarlierAttempt(a *jobs.Assignment) <-chan struct{} {
 	if reported := n.slots.awaitReattach(a); reported != nil {
 		return reported
 	}
@@ -22,22 +23,22 @@ func (n *Node) awaitEarlierAttempt(a *entropy.Assignment) <-chan struct{} {
 
 // takeAfter sends a heartbeat, and takes the assignment once settled is closed. It refuses the assignment if that takes
 // longer than its acceptBudget.
-func (s *session) takeAfter(settled <-chan struct{}, a entropy.Assignment) {
+func (s *session) takeAfter(settled <-chan struct{}, a jobs.Assignment) {
 	retry.Wake(s.n.evac.news)
 	select {
 	case <-settled:
 		a.AckTimeout = entropy.Duration(acceptBudget(&a))
-		s.take([]entropy.Assignment{a})
+		s.take([]jobs.Assignment{a})
 		return
 	case <-time.After(acceptBudget(&a)):
 	case <-s.ctx.Done():
 	}
-	s.refuse([]entropy.Refusal{refusal(&a, entropy.Errorf(entropy.CodeUnavailable, "an earlier attempt is still running or uploading on this worker"), true)})
+	s.refuse([]jobs.Refusal{refusal(&a, entropy.Errorf(entropy.CodeUnavailable, "an earlier attempt is still running or uploading on this worker"), true)})
 }
 
 // awaitReattach returns a channel that is closed after the next heartbeat, if an earlier attempt of the assignment's job
 // is still running. It returns nil if there is none, or if the assignment has already waited.
-func (s *slots) awaitReattach(a *entropy.Assignment) <-chan struct{} {
+func (s *slots) awaitReattach(a *jobs.Assignment) <-chan struct{} {
 	if a.Attempt <= 1 {
 		return nil
 	}
@@ -54,7 +55,7 @@ func (s *slots) awaitReattach(a *entropy.Assignment) <-chan struct{} {
 }
 
 // runsEarlierAttempt reports whether an earlier attempt of the assignment's job is still running.
-func (s *slots) runsEarlierAttempt(a *entropy.Assignment) bool {
+func (s *slots) runsEarlierAttempt(a *jobs.Assignment) bool {
 	if a.Attempt <= 1 {
 		return false
 	}
@@ -64,7 +65,7 @@ func (s *slots) runsEarlierAttempt(a *entropy.Assignment) bool {
 }
 
 // earlierAttempt returns another ACKed attempt of the assignment's job, or nil. The caller holds s.mu.
-func (s *slots) earlierAttempt(a *entropy.Assignment) *holding {
+func (s *slots) earlierAttempt(a *jobs.Assignment) *holding {
 	for id, h := range s.held {
 		if h.job == a.JobID && h.acked && id != a.AssignmentID {
 			return h

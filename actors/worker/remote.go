@@ -19,6 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // A worker re-executes its own program as the supervisor. That process is diverted here, before main runs, so a
@@ -169,7 +170,7 @@ func (r *remote) spoolID() string {
 	return r.client.Hello().SpoolID
 }
 
-func (r *remote) check(a *entropy.Assignment) error {
+func (r *remote) check(a *jobs.Assignment) error {
 	if a.Spec.Image != "" && r.runtime() == nil {
 		return entropy.Errorf(entropy.CodeInvalid, "this worker has no working container runtime")
 	}
@@ -246,7 +247,7 @@ func (r *remote) updateGrants(ctx context.Context, o grantOrder) (grantqueue.Rep
 	return c.UpdateGrants(ctx, o)
 }
 
-func (r *remote) stop(ctx context.Context, stops []entropy.StopDirective) error {
+func (r *remote) stop(ctx context.Context, stops []jobs.StopDirective) error {
 	c, err := r.connected(ctx)
 	if err != nil {
 		return err

@@ -16,6 +16,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/unknown"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // bareNode returns a node that has a directory of workspaces, but no supervisor.
@@ -61,26 +63,26 @@ func TestOnlyExpiredIdleTemplatesAreSwept(t *testing.T) {
 }
 
 // withdrawing is a control plane that has withdrawn every assignment.
-type withdrawing struct{ entropy.WorkerService }
+type withdrawing struct{ service.WorkerService }
 
-func (withdrawing) Ack(context.Context, entropy.AckRequest) ([]entropy.ItemResult, error) {
+func (withdrawing) Ack(context.Context, jobs.AckRequest) ([]jobs.ItemResult, error) {
 	return nil, entropy.Errorf(entropy.CodeConflict, "the attempt has ended")
 }
 
-func (withdrawing) Refuse(context.Context, entropy.RefuseRequest) ([]entropy.ItemResult, error) {
+func (withdrawing) Refuse(context.Context, jobs.RefuseRequest) ([]jobs.ItemResult, error) {
 	return nil, nil
 }
 
 func TestAMemberThatDoesNotStartLosesOnlyItsOwnWorkspace(t *testing.T) {
-	for name, a := range map[string]entropy.Assignment{
+	for name, a := range map[string]jobs.Assignment{
 		"withdrawn": {JobID: "j"},
-		"refused":   {JobID: "not/valid", Checkpoints: []entropy.Checkpoint{{}}, Spec: entropy.JobSpec{Checkpoint: new(entropy.CheckpointPolicy)}},
+		"refused":   {JobID: "not/valid", Checkpoints: []jobs.Checkpoint{{}}, Spec: entropy.JobSpec{Checkpoint: new(entropy.CheckpointPolicy)}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := bareNode(t)
 			n.conf.Service, a.AssignmentID, a.Members = withdrawing{}, "a", 2
 			filetest.Write(t, workDirOf(n), filetest.Tree{"a/inputs/data": "fetched", "b/scratch/model": "weights"})
-			n.slots.reserve([]entropy.Assignment{a})
+			n.slots.reserve([]jobs.Assignment{a})
 			(&session{n: n, ctx: t.Context()}).takeMember(a)
 			filetest.Want(t, workDirOf(n), filetest.Tree{"b/scratch/model": "weights"})
 			if refused := n.counters.refused.Load() > 0; refused != (name == "refused") || n.slots.has("a") {
@@ -99,8 +101,8 @@ func TestAResultStaysUntilItsVerdictIsRecorded(t *testing.T) {
 	dir, files := workDirOf(n), filetest.Tree{"a/artifacts/model": "weights"}
 	filetest.Write(t, dir, files)
 	n.exec, n.handlers = nil, &handlers{spool: closed, root: n.exec.root, made: map[entropy.AssignmentID]bool{"a": true}}
-	r := &result{ex: n.handlers, exit: spool.Exit{Completion: entropy.Completion{JobID: "j", AssignmentID: "a"}}}
-	if again := (&session{n: n, ctx: t.Context()}).decide([]*result{r}, []entropy.Verdict{entropy.VerdictAccepted}); len(again) != 1 {
+	r := &result{ex: n.handlers, exit: spool.Exit{Completion: jobs.Completion{JobID: "j", AssignmentID: "a"}}}
+	if again := (&session{n: n, ctx: t.Context()}).decide([]*result{r}, []jobs.Verdict{jobs.VerdictAccepted}); len(again) != 1 {
 		t.Error("the result is not reported again")
 	}
 	filetest.Want(t, dir, files)
@@ -117,18 +119,18 @@ func TestTheSpoolOfACopyStaysIfItsGuardsAreUnreadable(t *testing.T) {
 
 // judging is a control plane that gives every completion the same verdict, and stores no files.
 type judging struct {
-	entropy.WorkerService
-	verdict entropy.Verdict
+	service.WorkerService
+	verdict jobs.Verdict
 }
 
-func (j judging) Complete(context.Context, entropy.CompleteRequest) ([]entropy.CompletionReply, error) {
-	return []entropy.CompletionReply{{Verdict: j.verdict}}, nil
+func (j judging) Complete(context.Context, jobs.CompleteRequest) ([]jobs.CompletionReply, error) {
+	return []jobs.CompletionReply{{Verdict: j.verdict}}, nil
 }
 
 func TestALostCopyStaysUnlessItWasStored(t *testing.T) {
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	for verdict, offeredAgain := range map[entropy.Verdict]int{entropy.VerdictNotFound: 0, entropy.VerdictAccepted: 1} {
+	for verdict, offeredAgain := range map[jobs.Verdict]int{jobs.VerdictNotFound: 0, jobs.VerdictAccepted: 1} {
 		n := bareNode(t)
 		n.conf.Service, n.unknown = judging{verdict: verdict}, unknown.New(t.TempDir())
 		d := n.exec.root.Dir("a")

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // waking is a control plane with two ways to make an idle worker resume polling: it can answer a waiting claim
@@ -17,15 +18,15 @@ type waking struct {
 	tunnels  atomic.Bool
 }
 
-func (w *waking) Claim(ctx context.Context, _ entropy.ClaimRequest) (entropy.ClaimReply, error) {
+func (w *waking) Claim(ctx context.Context, _ jobs.ClaimRequest) (jobs.ClaimReply, error) {
 	select {
 	case <-w.withdraw:
 	case <-ctx.Done():
 	}
-	return entropy.ClaimReply{}, ctx.Err()
+	return jobs.ClaimReply{}, ctx.Err()
 }
 
-func (w *waking) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.HeartbeatReply, error) {
+func (w *waking) Heartbeat(ctx context.Context, h jobs.Heartbeat) (jobs.HeartbeatReply, error) {
 	reply, err := w.fabric.Heartbeat(ctx, h)
 	reply.Tunnels = w.tunnels.Load()
 	return reply, err

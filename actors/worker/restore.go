@@ -13,6 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/cache"
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -28,13 +30,13 @@ func (n *Node) restoresDir() string {
 }
 
 // restore downloads the checkpoint that an assignment resumes from into its workspace.
-func (n *Node) restore(ctx context.Context, a *entropy.Assignment) error {
+func (n *Node) restore(ctx context.Context, a *jobs.Assignment) error {
 	d, err := n.makeDir(a)
 	if err != nil {
 		return err
 	}
 	conf := checkpoint.Config{Dir: checkpoint.At(d.Path()), JobID: a.JobID, AssignmentID: a.AssignmentID, Logger: n.log}
-	if err := errors.Join(entropy.ValidateID("job id", string(a.JobID)), conf.Dir.MakeFor(a.Spec.Checkpoint, a.Members)); err != nil {
+	if err := errors.Join(core.ValidateID("job id", string(a.JobID)), conf.Dir.MakeFor(a.Spec.Checkpoint, a.Members)); err != nil {
 		return err
 	}
 	if _, busy := n.restoring.LoadOrStore(a.JobID, nil); !busy {
@@ -66,11 +68,11 @@ func canRename(from, to string) bool {
 
 // resumingParts makes each part of a checkpoint a [download].
 type resumingParts struct {
-	entropy.CheckpointService
+	jobs.CheckpointService
 	n *Node
 }
 
-// OpenCheckpointPart implements [entropy.CheckpointService]. Parts are small, so the route has no offset.
+// OpenCheckpointPart implements [jobs.CheckpointService]. Parts are small, so the route has no offset.
 func (r resumingParts) OpenCheckpointPart(ctx context.Context, job entropy.JobID, a entropy.AssignmentID, hash string) (io.ReadCloser, error) {
 	part := cache.Source(func(ctx context.Context, hash string) (io.ReadCloser, error) {
 		return r.CheckpointService.OpenCheckpointPart(ctx, job, a, hash)

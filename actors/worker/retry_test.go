@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // failingLogs is a control plane whose first uploads of output fail.
@@ -19,7 +20,7 @@ type failingLogs struct {
 	err  error
 }
 
-func (f *failingLogs) AppendLog(ctx context.Context, u entropy.LogUpload, p []byte) (int64, error) {
+func (f *failingLogs) AppendLog(ctx context.Context, u jobs.LogUpload, p []byte) (int64, error) {
 	if f.left.Add(-1) >= 0 {
 		return 0, f.err
 	}
@@ -46,7 +47,7 @@ func TestOutputWaitsOrIsNoted(t *testing.T) {
 				j := f.submit("a", entropy.JobSpec{Handler: "say"})
 				f.awaitDone(t, j)
 				f.do(func() {
-					if got := j.completion; got.Outcome != entropy.OutcomeSucceeded || f.output(j, "stdout") != c.output || strings.Join(got.Notes, "") != c.note {
+					if got := j.completion; got.Outcome != jobs.OutcomeSucceeded || f.output(j, "stdout") != c.output || strings.Join(got.Notes, "") != c.note {
 						t.Errorf("output %q, completion %+v", f.output(j, "stdout"), got)
 					}
 				})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -56,8 +57,8 @@ func (s *session) awaitRoom(r *result, to *queue[*result], why error) {
 
 // offer sends empty pieces, for which the control plane sets space aside. A result that does not fit as a whole thus takes
 // no space. It returns only CodeDiskFull, and leaves other errors to the upload.
-func (s *session) offer(uploads []entropy.ArtifactUpload) error {
-	send := func(uploads []entropy.ArtifactUpload) error {
+func (s *session) offer(uploads []jobs.ArtifactUpload) error {
+	send := func(uploads []jobs.ArtifactUpload) error {
 		return tree.Parallel(s.ctx, len(uploads), tree.PacksAtOnce, func(_ context.Context, i int) error {
 			_, err := s.stagePiece(uploads[i], 0, strings.NewReader(""))
 			return err
@@ -77,9 +78,9 @@ func (s *session) offer(uploads []entropy.ArtifactUpload) error {
 // offerArtifacts offers the artifact that the control plane last refused, and the large ones.
 func (s *session) offerArtifacts(r *result) error {
 	c := &r.exit.Completion
-	var offers []entropy.ArtifactUpload
+	var offers []jobs.ArtifactUpload
 	add := func(a *entropy.Artifact) {
-		offers = append(offers, entropy.ArtifactUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, SHA256: a.SHA256, Size: a.Size})
+		offers = append(offers, jobs.ArtifactUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, SHA256: a.SHA256, Size: a.Size})
 	}
 	if r.refused != nil {
 		add(r.refused)
@@ -90,7 +91,7 @@ func (s *session) offerArtifacts(r *result) error {
 		}
 	}
 	// The largest comes first, because it may show that the disk is too small.
-	slices.SortStableFunc(offers, func(a, b entropy.ArtifactUpload) int { return cmp.Compare(b.Size, a.Size) })
+	slices.SortStableFunc(offers, func(a, b jobs.ArtifactUpload) int { return cmp.Compare(b.Size, a.Size) })
 	err := s.offer(offers)
 	if err == nil {
 		r.refused = nil

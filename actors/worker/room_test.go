@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -68,7 +69,7 @@ func (f *fabric) awaitRefusal(t *testing.T, a *attempt) {
 	t.Helper()
 	await.Until(t, "the files of "+string(a.job)+" wait", func() bool {
 		j, err := f.sys.Job(t.Context(), a.job)
-		return err == nil && slices.ContainsFunc(j.Deliveries(), func(d entropy.FileDelivery) bool { return d.Pending && strings.Contains(d.Problem, "no room") })
+		return err == nil && slices.ContainsFunc(j.Deliveries(), func(d jobs.FileDelivery) bool { return d.Pending && strings.Contains(d.Problem, "no room") })
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -74,14 +75,14 @@ func (s *saves) losses(id entropy.AssignmentID) []string {
 		notes = append(notes, "it was never asked to save, because no process handled its checkpoint signal; a bash script with an EXIT trap does not get it")
 	}
 	for i := range notes {
-		notes[i] = human.Ellipsis(notes[i], entropy.MaxMessage)
+		notes[i] = human.Ellipsis(notes[i], jobs.MaxMessage)
 	}
 	return notes
 }
 
 // beginCheckpoints starts tracking the checkpoints of a starting assignment. It returns the message for the
 // beginning of its log.
-func (n *Node) beginCheckpoints(a *entropy.Assignment) string {
+func (n *Node) beginCheckpoints(a *jobs.Assignment) string {
 	if a.Spec.Checkpoint == nil || a.Spec.Handler != "" {
 		return ""
 	}

@@ -15,6 +15,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/container/containertest"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // keeper is a control plane with secrets, which package actors does not store.
@@ -24,14 +26,14 @@ type keeper struct {
 	err    error
 }
 
-func (k *keeper) JobSecrets(ctx context.Context, held entropy.Held) (entropy.SecretValues, error) {
+func (k *keeper) JobSecrets(ctx context.Context, held entropy.Held) (auth.SecretValues, error) {
 	k.do(func() {
 		if j := k.byID[held.AssignmentID]; j == nil || j.job != held.JobID || j.acked || j.refusal != nil {
 			k.t.Errorf("secrets were asked for %+v, which is %+v", held, j)
 		}
 	})
-	return call(ctx, k.link, "secrets", held, func(*actors.System, context.Context, entropy.Held) (entropy.SecretValues, error) {
-		return entropy.SecretValues{Values: k.values}, k.err
+	return call(ctx, k.link, "secrets", held, func(*actors.System, context.Context, entropy.Held) (auth.SecretValues, error) {
+		return auth.SecretValues{Values: k.values}, k.err
 	})
 }
 
@@ -79,7 +81,7 @@ func TestSecretsReachTheirJobs(t *testing.T) {
 		seen = r.Env
 		return nil, nil
 	}}})
-	f.await(t, "the runtime", func() bool { return f.check.Worker("w").Fold.Labels[entropy.LabelContainer] != "" })
+	f.await(t, "the runtime", func() bool { return f.check.Worker("w").Fold.Labels[jobs.LabelContainer] != "" })
 	gate := t.TempDir()
 	show := `printf %s "$KEPT$FILED" | od -An -tx1 | tr -d ' \n'; echo; echo > ` + gate + `/ready; until [ -e ` + gate + `/go ]; do sleep 0.01; done`
 	spec := script(show)
@@ -92,24 +94,24 @@ func TestSecretsReachTheirJobs(t *testing.T) {
 	}
 	contained := spec
 	contained.Image = "image"
-	jobs := []*attempt{first, f.submit("b", contained), f.submit("c", entropy.JobSpec{Handler: "h", Secrets: secrets, Env: map[string]string{"PLAIN": "1"}})}
-	f.awaitDone(t, jobs...)
+	attempts := []*attempt{first, f.submit("b", contained), f.submit("c", entropy.JobSpec{Handler: "h", Secrets: secrets, Env: map[string]string{"PLAIN": "1"}})}
+	f.awaitDone(t, attempts...)
 	var want strings.Builder
 	for _, b := range []byte(marked + "\nline two \xff\xfe" + marked + " of a file") {
 		want.WriteString(string("0123456789abcdef"[b>>4]) + string("0123456789abcdef"[b&15]))
 	}
 	f.do(func() {
-		for _, j := range jobs {
-			if j.completion.Outcome != entropy.OutcomeSucceeded {
+		for _, j := range attempts {
+			if j.completion.Outcome != jobs.OutcomeSucceeded {
 				t.Errorf("%+v", j.completion)
 			}
 		}
-		for _, j := range jobs[:2] {
+		for _, j := range attempts[:2] {
 			if got := strings.TrimSpace(f.output(j, "stdout")); got != want.String() {
 				t.Errorf("%s: %s\nwant %s", j.job, got, &want)
 			}
 		}
-		if f.calls["secrets"] != down+len(jobs) {
+		if f.calls["secrets"] != down+len(attempts) {
 			t.Errorf("%d calls for secrets", f.calls["secrets"])
 		}
 	})
@@ -132,7 +134,7 @@ func TestSecretsReachTheirJobs(t *testing.T) {
 func TestSecretsThatCannotBeHad(t *testing.T) {
 	dir := t.TempDir()
 	path := func(name string) string { return filepath.Join(dir, name) }
-	for name, content := range map[string]string{"empty": "\n", "nul": "a\x00b", "large": strings.Repeat("x", entropy.MaxSecret+1), "good": "x"} {
+	for name, content := range map[string]string{"empty": "\n", "nul": "a\x00b", "large": strings.Repeat("x", jobs.MaxSecret+1), "good": "x"} {
 		if err := os.WriteFile(path(name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -192,7 +194,7 @@ func TestSecretsThatTheOwnerNames(t *testing.T) {
 	f.awaitDone(t, good)
 	f.await(t, "the refusals", func() bool { return named.refusal != nil && other.refusal != nil && sly.refusal != nil })
 	f.do(func() {
-		if good.completion.Outcome != entropy.OutcomeSucceeded {
+		if good.completion.Outcome != jobs.OutcomeSucceeded {
 			t.Errorf("%+v", good.completion)
 		}
 		for _, j := range []*attempt{named, other, sly} {

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -76,7 +77,7 @@ func (w directives) reset(incarnation uint64) {
 }
 
 // set replaces the directives and reports whether drain was lifted.
-func (w directives) set(d entropy.Directives) (resumed bool) {
+func (w directives) set(d jobs.Directives) (resumed bool) {
 	w.state.mu.Lock()
 	defer w.state.mu.Unlock()
 	resumed = w.state.drain && !d.Drain
@@ -89,13 +90,13 @@ func (w directives) set(d entropy.Directives) (resumed bool) {
 }
 
 // stops returns the stop directives that apply to the given assignments.
-func (w directives) stops(ids []entropy.AssignmentID) []entropy.StopDirective {
+func (w directives) stops(ids []entropy.AssignmentID) []jobs.StopDirective {
 	w.state.mu.Lock()
 	defer w.state.mu.Unlock()
-	var list []entropy.StopDirective
+	var list []jobs.StopDirective
 	for _, id := range ids {
 		if r, ok := w.state.stop[id]; ok {
-			list = append(list, entropy.StopDirective{AssignmentID: id, Reason: r})
+			list = append(list, jobs.StopDirective{AssignmentID: id, Reason: r})
 		}
 	}
 	return list
@@ -112,16 +113,16 @@ type session struct {
 	limits limitAnswers
 
 	n   *Node
-	reg entropy.Registered
+	reg jobs.Registered
 	ctx context.Context // ends with the session
 	end context.CancelCauseFunc
 
 	work  sync.WaitGroup // goroutines that are starting assignments
-	load  atomic.Pointer[entropy.Load]
+	load  atomic.Pointer[jobs.Load]
 	polls polls
 
 	recalls    recalls
-	unanswered *entropy.ClaimRequest // the claim that was abandoned without a reply, if any
+	unanswered *jobs.ClaimRequest // the claim that was abandoned without a reply, if any
 
 	unextended []entropy.AssignmentID // jobs whose lease extension was dropped, for the next heartbeat; heartbeat goroutine only
 	epoch      uint64                 // the control plane's epoch, if it has risen since reg; heartbeat goroutine only
@@ -147,9 +148,9 @@ func (n *Node) sessions(ctx, life context.Context) error {
 }
 
 // register registers the node, retrying until it succeeds or the context is canceled. An error means a permanent refusal.
-func (n *Node) register(life context.Context, first bool) (entropy.Registered, error) {
+func (n *Node) register(life context.Context, first bool) (jobs.Registered, error) {
 	wait, began := newBackoff(), time.Now()
-	var r *entropy.Registration
+	var r *jobs.Registration
 	for life.Err() == nil {
 		if r == nil {
 			recallErr := n.pollGrants(life, true) // recall waiting grants: they are not in the inventory, so they would lose their leases
@@ -188,21 +189,21 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 			r = nil
 			continue
 		}
-		if older && originUnknown(err) && n.origin != (entropy.WorkerOrigin{}) {
-			n.origin, r = entropy.WorkerOrigin{}, nil
+		if older && originUnknown(err) && n.origin != (jobs.WorkerOrigin{}) {
+			n.origin, r = jobs.WorkerOrigin{}, nil
 			continue
 		}
 		n.logRefusal(err, first)
 		if !unreachable(err) {
 			if first && permanentRefusal(err, time.Since(began)) {
-				return entropy.Registered{}, fmt.Errorf("register worker %s: %w", n.conf.Name, err)
+				return jobs.Registered{}, fmt.Errorf("register worker %s: %w", n.conf.Name, err)
 			}
 			wait.Max = refusedBackoff(err, first)
 			r = nil // the request was answered, so the next one needs a new nonce
 		}
 		wait.Wait(life)
 	}
-	return entropy.Registered{}, nil
+	return jobs.Registered{}, nil
 }
 
 // explainRefusal adds a hint to err if the control plane rejects the credentials of a worker that had registered
@@ -227,15 +228,15 @@ func permanentRefusal(err error, after time.Duration) bool {
 }
 
 // registered applies a registration's reply, and stops the assignments that it reports as superseded.
-func (n *Node) registered(reg entropy.Registered) {
+func (n *Node) registered(reg jobs.Registered) {
 	n.noteContact()
 	n.directives.reset(reg.Incarnation)
 	n.out.unpark()
-	var stops []entropy.StopDirective
+	var stops []jobs.StopDirective
 	n.slots.applyVerdicts(reg.Held)
 	for _, v := range reg.Held {
-		if v.Verdict == entropy.VerdictStop {
-			stops = append(stops, entropy.StopDirective{AssignmentID: v.AssignmentID, Reason: entropy.ReasonSuperseded})
+		if v.Verdict == jobs.VerdictStop {
+			stops = append(stops, jobs.StopDirective{AssignmentID: v.AssignmentID, Reason: entropy.ReasonSuperseded})
 		}
 	}
 	n.stop(stops)
@@ -290,7 +291,7 @@ func (s *session) leave(life context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(life), 3*time.Second)
 	defer cancel()
 	held := s.n.Stats()
-	err := s.n.conf.Service.Leave(ctx, entropy.LeaveRequest{Incarnation: s.reg.Incarnation, Final: held.Running == 0 && held.Spooled == held.Parked})
+	err := s.n.conf.Service.Leave(ctx, jobs.LeaveRequest{Incarnation: s.reg.Incarnation, Final: held.Running == 0 && held.Spooled == held.Parked})
 	if err == nil {
 		err = s.returnLastGrants(ctx)
 	}
@@ -370,7 +371,7 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 		}
 	}
 	sent := boottime.Now()
-	beat := entropy.Heartbeat{Incarnation: s.reg.Incarnation, Seq: seq, Held: held, SlotsFree: s.n.slots.free(), Load: s.load.Load()}
+	beat := jobs.Heartbeat{Incarnation: s.reg.Incarnation, Seq: seq, Held: held, SlotsFree: s.n.slots.free(), Load: s.load.Load()}
 	beat.Unextended, s.unextended = s.unextended, nil
 	beat.Limits = s.limits.take()
 	if s.reg.Evacuations {
@@ -386,7 +387,7 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 	}
 	wall := time.Now()
 	if unset := s.n.clock.Look(wall, sent); s.reg.Clocks {
-		beat.Clock = &entropy.ClockReading{At: wall.UTC(), Unset: entropy.Duration(unset)}
+		beat.Clock = &jobs.ClockReading{At: wall.UTC(), Unset: entropy.Duration(unset)}
 	}
 	reply, err := s.sendHeartbeat(ctx, &beat)
 	if err != nil {
@@ -413,7 +414,7 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 
 // renew tells the executors that a heartbeat has renewed the leases of the held assignments, except those that must
 // stop. Each lease now lasts for its TTL plus any extension, counted from `since`, a boot clock time.
-func (s *session) renew(ctx context.Context, held []entropy.Held, reply *entropy.HeartbeatReply, since time.Duration) {
+func (s *session) renew(ctx context.Context, held []entropy.Held, reply *jobs.HeartbeatReply, since time.Duration) {
 	stop := make(map[entropy.AssignmentID]bool, len(reply.Directives.Stop))
 	for _, x := range reply.Directives.Stop {
 		stop[x.AssignmentID] = true
@@ -446,7 +447,7 @@ func (s *session) directives() {
 	for s.awaitPoll(s.polls.directives) {
 		ctx, cancel := context.WithTimeout(s.ctx, longPoll+pollSlack)
 		d, err := s.n.conf.Service.Directives(ctx,
-			entropy.DirectivesRequest{Incarnation: s.reg.Incarnation, Known: s.n.directives.version(), Wait: entropy.Duration(longPoll)})
+			jobs.DirectivesRequest{Incarnation: s.reg.Incarnation, Known: s.n.directives.version(), Wait: entropy.Duration(longPoll)})
 		cancel()
 		if s.ctx.Err() != nil {
 			return
@@ -465,7 +466,7 @@ func (s *session) directives() {
 }
 
 // applyDirectives applies directives to the agent. It is idempotent.
-func (s *session) applyDirectives(d entropy.Directives) {
+func (s *session) applyDirectives(d jobs.Directives) {
 	s.n.triggers.obey(s.reg.Incarnation, d, time.Now())
 	if s.n.directives.set(d) {
 		s.n.slots.signal()
@@ -473,7 +474,7 @@ func (s *session) applyDirectives(d entropy.Directives) {
 }
 
 // forwardDirectives passes directives on to the executors, which can block on a stalled disk. It is idempotent.
-func (s *session) forwardDirectives(d entropy.Directives) {
+func (s *session) forwardDirectives(d jobs.Directives) {
 	s.n.stop(d.Stop) // first, because a recall waits for the disk
 	if s.recall(d.Recall) {
 		s.n.stop(d.Stop) // a grant may have started meanwhile

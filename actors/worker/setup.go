@@ -14,13 +14,14 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/installed"
 	"github.com/entropy-fabric/entropy/internal/files/recipe"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 // maxSetupPaths limits the number of paths that a setup depends on, whether directly or through includes and symlinks.
-const maxSetupPaths = 4 * entropy.MaxSetupFiles
+const maxSetupPaths = 4 * jobs.MaxSetupFiles
 
 // maxSetupPath limits the length of each of those paths, which grows without end if a link points below itself.
 const maxSetupPath = 4096
@@ -98,7 +99,7 @@ func (f *setupFiles) List() []string { return f.project }
 const planners = 4
 
 // planSetup finds the files that a job's setup depends on, and derives the key of its cached environment from them.
-func (n *Node) planSetup(ctx context.Context, a *entropy.Assignment, plan *workspace.Plan) (*workspace.SetupPlan, error) {
+func (n *Node) planSetup(ctx context.Context, a *jobs.Assignment, plan *workspace.Plan) (*workspace.SetupPlan, error) {
 	select {
 	case n.planning <- struct{}{}:
 		defer func() { <-n.planning }()
@@ -143,7 +144,7 @@ func (n *Node) planSetup(ctx context.Context, a *entropy.Assignment, plan *works
 	setup := &workspace.SetupPlan{Environment: n.environmentOf(a, whole), Script: build.Script, Paths: files.paths, Packages: build.Packages}
 	if build.Packages {
 		setup.Dependencies = tree.Sum(key(build.Install, files.paths[:listed]))
-		if n.exec.root.Reuse(cmp.Or(a.Spec.Tenant, entropy.DefaultTenant), setup); setup.Base != "" {
+		if n.exec.root.Reuse(cmp.Or(a.Spec.Tenant, jobs.DefaultTenant), setup); setup.Base != "" {
 			setup.Script = build.ScriptFrom(setup.Base.Dir())
 		}
 	}
@@ -189,8 +190,8 @@ func variablesKey(build *recipe.Build, env map[string]string) (key []byte) {
 	return key
 }
 
-func (n *Node) environmentOf(a *entropy.Assignment, key []byte) workspace.Environment {
-	return n.exec.root.Environment(cmp.Or(a.Spec.Tenant, entropy.DefaultTenant), key)
+func (n *Node) environmentOf(a *jobs.Assignment, key []byte) workspace.Environment {
+	return n.exec.root.Environment(cmp.Or(a.Spec.Tenant, jobs.DefaultTenant), key)
 }
 
 // addAll adds the paths that a recipe and its build depend on.
@@ -299,7 +300,7 @@ func below(name, dir string) bool {
 }
 
 // allowSetup checks the shell command of a job's setup against the allowlist.
-func (n *Node) allowSetup(a *entropy.Assignment) error {
+func (n *Node) allowSetup(a *jobs.Assignment) error {
 	if a.Spec.Setup == nil {
 		return nil
 	}
@@ -310,7 +311,7 @@ func (n *Node) allowSetup(a *entropy.Assignment) error {
 	return n.allowScript(a, r.Script)
 }
 
-func (n *Node) allowScript(a *entropy.Assignment, script string) error {
+func (n *Node) allowScript(a *jobs.Assignment, script string) error {
 	build := *a
 	build.Spec.Command, build.Spec.Cwd, build.Spec.Nodes = supervisor.SetupCommand(script), "", nil
 	build.Rank, build.Members = 0, 0

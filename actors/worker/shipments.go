@@ -10,6 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/files/longlog"
 )
 
@@ -95,18 +97,18 @@ func (s *session) shipLog(job entropy.JobID, id entropy.AssignmentID, stream str
 	if size, err := log.Size(); err != nil || size <= p.stored {
 		return err
 	}
-	buf := make([]byte, entropy.MaxLogPiece)
+	buf := make([]byte, service.MaxLogPiece)
 	for stuck := 0; !live || p.live < log.Limit; {
-		n, from, err := log.ReadAt(buf[:s.n.pieces.of(cmp.Or(p.piece, entropy.MaxLogPiece))], p.stored)
+		n, from, err := log.ReadAt(buf[:s.n.pieces.of(cmp.Or(p.piece, service.MaxLogPiece))], p.stored)
 		if n == 0 {
 			return err
 		}
-		u := entropy.LogUpload{JobID: job, AssignmentID: id, Stream: stream, Offset: from, Skip: from > p.stored}
+		u := jobs.LogUpload{JobID: job, AssignmentID: id, Stream: stream, Offset: from, Skip: from > p.stored}
 		stored, err := s.n.conf.Service.AppendLog(s.ctx, u, buf[:n])
 		if s.n.shrinkPieces(int64(n), err) {
 			continue
 		}
-		if p.piece = min(2*p.piece, entropy.MaxLogPiece); noRoom(err) {
+		if p.piece = min(2*p.piece, service.MaxLogPiece); noRoom(err) {
 			p.refusedAt, p.piece = time.Now(), minPiece
 		}
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/internal/host/system"
@@ -126,8 +127,8 @@ func (s *session) stageHashed(r *result) (_ map[int]error, finished bool) {
 
 // needsFiles reports whether a result depends on its files: without them, a success would be false, and requeuing a
 // stopped job would be pointless.
-func needsFiles(c *entropy.Completion) bool {
-	return c.Outcome == entropy.OutcomeSucceeded || c.Reason == entropy.ReasonMember || c.Reason == entropy.ReasonPreempt
+func needsFiles(c *jobs.Completion) bool {
+	return c.Outcome == jobs.OutcomeSucceeded || c.Reason == entropy.ReasonMember || c.Reason == entropy.ReasonPreempt
 }
 
 // leaveOut amends a result to omit the files that could not be uploaded. A success becomes a permanent failure if such
@@ -154,10 +155,10 @@ func (s *session) leaveOut(r *result, lost map[int]error) error {
 		switch {
 		case !needsFiles(c):
 		case errors.Is(why, errAltered) && x.BootID != "" && x.BootID != s.n.conf.bootID:
-			c.Outcome, c.Reason, c.Result, c.ExitCode = entropy.OutcomeStopped, entropy.ReasonContract, nil, nil
+			c.Outcome, c.Reason, c.Result, c.ExitCode = jobs.OutcomeStopped, entropy.ReasonContract, nil, nil
 			c.Message = handler.Cut(fmt.Sprintf("its host rebooted before the artifact %s was on disk", a.Name))
 		case r.exit.Files[i].Needed || errors.Is(why, tooLarge) || collect.StorageFault(why):
-			c.Outcome, c.Reason, c.Result, c.Permanent = entropy.OutcomeFailed, entropy.ReasonArtifact, nil, !collect.StorageFault(why)
+			c.Outcome, c.Reason, c.Result, c.Permanent = jobs.OutcomeFailed, entropy.ReasonArtifact, nil, !collect.StorageFault(why)
 			c.Message = handler.Cut(fmt.Sprintf("artifact %s: %v", a.Name, why))
 		}
 	}
@@ -185,12 +186,12 @@ func (s *session) stage(x *spool.Exit, i int) (more bool, err error) {
 		return false, err
 	}
 	defer f.Close()
-	return s.stageContent(entropy.ArtifactUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, SHA256: a.SHA256, Size: a.Size}, a.Name, f)
+	return s.stageContent(jobs.ArtifactUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, SHA256: a.SHA256, Size: a.Size}, a.Name, f)
 }
 
 // stageContent uploads content in pieces, resuming from the offset that the control plane reports. It returns neither
 // done nor an error if the session has ended, or the control plane no longer takes the assignment's files.
-func (s *session) stageContent(a entropy.ArtifactUpload, name string, f io.ReaderAt) (done bool, _ error) {
+func (s *session) stageContent(a jobs.ArtifactUpload, name string, f io.ReaderAt) (done bool, _ error) {
 	wait, wrong := newBackoff(), 0
 	for offset := int64(0); s.ctx.Err() == nil; {
 		if _, err := f.ReadAt(make([]byte, 1), max(a.Size-1, 0)); err != nil && a.Size > 0 { // the file was truncated
@@ -251,7 +252,7 @@ func (s *session) openArtifact(x *spool.Exit, i int) (*os.File, error) {
 }
 
 // stagePiece uploads one piece. Like all transfers it has no deadline: the client ends one that makes no progress.
-func (s *session) stagePiece(u entropy.ArtifactUpload, offset int64, piece io.Reader) (int64, error) {
+func (s *session) stagePiece(u jobs.ArtifactUpload, offset int64, piece io.Reader) (int64, error) {
 	u.Offset = offset
 	return s.n.conf.Service.StageArtifact(s.ctx, u, piece)
 }

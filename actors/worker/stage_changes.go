@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/floor"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
@@ -14,9 +15,9 @@ import (
 
 // changesWait lets a job's changes wait for disk space on the control plane without being read again.
 type changesWait struct {
-	allowed  bool                     // if false, the files that fit are stored without the others
-	tooLarge bool                     // the disk can never hold all the files, so they do not wait
-	offers   []entropy.ArtifactUpload // the blobs that must fit before the next try
+	allowed  bool                  // if false, the files that fit are stored without the others
+	tooLarge bool                  // the disk can never hold all the files, so they do not wait
+	offers   []jobs.ArtifactUpload // the blobs that must fit before the next try
 }
 
 // offerAgain begins a try to deliver changes. It returns CodeDiskFull if they may wait, and still do not fit.
@@ -39,7 +40,7 @@ func (w *changesWait) filter(err error) error {
 }
 
 // stagePacked uploads a job's changes, and adds them to c. If they may wait, it stops at CodeDiskFull.
-func (s *session) stagePacked(p *changes.Packed, start *shipped.State, c *entropy.Completion, w *changesWait) (err error) {
+func (s *session) stagePacked(p *changes.Packed, start *shipped.State, c *jobs.Completion, w *changesWait) (err error) {
 	to := &changesSender{s: s, c: c, wait: w}
 	w.offers = nil
 	if blobs, total := p.Blobs(); w.allowed && total >= tree.LargeFile {
@@ -61,13 +62,13 @@ type changesSender struct {
 	s *session
 
 	mu      sync.Mutex
-	c       *entropy.Completion
+	c       *jobs.Completion
 	wait    *changesWait
 	refusal error // why the changes must wait
 }
 
-func (to *changesSender) upload(b tree.Blob, total int64) entropy.ArtifactUpload {
-	return entropy.ArtifactUpload{JobID: to.c.JobID, AssignmentID: to.c.AssignmentID, SHA256: b.SHA256, Size: b.Size, Changes: total}
+func (to *changesSender) upload(b tree.Blob, total int64) jobs.ArtifactUpload {
+	return jobs.ArtifactUpload{JobID: to.c.JobID, AssignmentID: to.c.AssignmentID, SHA256: b.SHA256, Size: b.Size, Changes: total}
 }
 
 // Send implements [changes.Sender].

@@ -6,7 +6,8 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 const (
@@ -53,7 +54,7 @@ func (s *session) stageMany(r *result, small []int) (rest []int) {
 }
 
 // sendMany uploads one archive, retrying while the control plane is unreachable.
-func (s *session) sendMany(c *entropy.Completion, archive []byte) (missing []string, err error) {
+func (s *session) sendMany(c *jobs.Completion, archive []byte) (missing []string, err error) {
 	for wait := newBackoff(); s.ctx.Err() == nil; wait.Wait(s.ctx) {
 		missing, err = s.n.conf.Service.StageArtifacts(s.ctx, c.JobID, c.AssignmentID, bytes.NewReader(archive))
 		if err == nil || !unreachable(err) {
@@ -75,10 +76,10 @@ func pack(r *result, small []int) (archive []byte, packed, left []int) {
 	for _, i := range small[:min(len(small), filesPerArchive)] {
 		size += r.exit.Completion.Artifacts[i].Size + 1024 // allow for the tar header and padding
 	}
-	buf.Grow(int(min(size, entropy.MaxRequest*5/8)))
+	buf.Grow(int(min(size, service.MaxRequest*5/8)))
 	w := tar.NewWriter(&buf)
 	for _, i := range small {
-		if len(packed) == filesPerArchive || buf.Len() > entropy.MaxRequest/2 {
+		if len(packed) == filesPerArchive || buf.Len() > service.MaxRequest/2 {
 			break
 		}
 		a := &r.exit.Completion.Artifacts[i]

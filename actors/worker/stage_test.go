@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves W-7: if an artifact is changed or removed before its upload, the others are still delivered. If the job
@@ -40,7 +41,7 @@ func TestFilesThatChangeBeforeTheyAreSent(t *testing.T) {
 			f.awaitDone(t, j)
 			f.do(func() {
 				c := j.completion
-				if len(c.Artifacts) != 1 || c.Artifacts[0].Name != "good" || c.Permanent != (glob == "gone") || (c.Outcome == entropy.OutcomeFailed) != (glob == "gone") {
+				if len(c.Artifacts) != 1 || c.Artifacts[0].Name != "good" || c.Permanent != (glob == "gone") || (c.Outcome == jobs.OutcomeFailed) != (glob == "gone") {
 					t.Errorf("%s: %+v", glob, c)
 				}
 				if notes := strings.Join(c.Notes, "\n"); !strings.Contains(notes, `"gone"`) || !strings.Contains(notes, `"short"`) || !strings.Contains(notes, `"other"`) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // On the link of slowLink, a file of slowFile bytes takes slowTime.
@@ -116,7 +117,7 @@ func TestEvacuationHandsBackAnUnstartedJob(t *testing.T) {
 				f.startSleeper("other", 1)
 				f.cut()
 				pass(outage)
-				n.triggers.obey(n.Stats().Incarnation, entropy.Directives{Version: 1000, Evacuate: &entropy.EvacuationOrder{Left: entropy.Duration(time.Minute)}}, time.Now())
+				n.triggers.obey(n.Stats().Incarnation, jobs.Directives{Version: 1000, Evacuate: &jobs.EvacuationOrder{Left: entropy.Duration(time.Minute)}}, time.Now())
 				pass(time.Second)
 				f.heal()
 				if j := f.awaitState(t, a, entropy.Succeeded); a.runs != 0 || j.Losses+j.Failures != 0 || j.LastAttempt().AssignmentID == a.id {

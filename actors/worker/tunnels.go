@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/tunnel"
 )
 
@@ -28,7 +29,7 @@ const (
 // tunnels polls the control plane for tunnel requests and opens a connection for each. Each poll also reports the
 // jobs that their clients have abandoned.
 func (s *session) tunnels() {
-	service, ok := s.n.conf.Service.(entropy.TunnelWorkerService)
+	service, ok := s.n.conf.Service.(jobs.TunnelWorkerService)
 	if !ok || s.n.exec == nil {
 		return
 	}
@@ -36,7 +37,7 @@ func (s *session) tunnels() {
 	wait, since := newBackoff(), time.Now()
 	for s.awaitPoll(s.polls.tunnels) {
 		ctx, cancel := context.WithTimeout(s.ctx, longPoll+pollSlack)
-		reply, err := service.TunnelOrders(ctx, entropy.TunnelPoll{Wait: entropy.Duration(longPoll), Abandoned: s.abandoned(ctx, since)})
+		reply, err := service.TunnelOrders(ctx, jobs.TunnelPoll{Wait: entropy.Duration(longPoll), Abandoned: s.abandoned(ctx, since)})
 		cancel()
 		if s.ctx.Err() != nil {
 			return
@@ -88,7 +89,7 @@ func (s *session) abandoned(ctx context.Context, since time.Time) []entropy.Held
 }
 
 // tunnel carries one tunnel until either side ends.
-func (s *session) tunnel(service entropy.TunnelWorkerService, o entropy.TunnelOrder) {
+func (s *session) tunnel(service jobs.TunnelWorkerService, o jobs.TunnelOrder) {
 	ctx, cancel := context.WithTimeout(s.ctx, callTimeout)
 	defer cancel()
 	conn, err := service.AnswerTunnel(ctx, o.ID)
@@ -167,7 +168,7 @@ func (r *remote) attach(ctx context.Context, conn io.ReadWriteCloser, id entropy
 }
 
 // execInJob connects a tunnel to a new command beside a job. It returns an error only if it cannot establish the connection.
-func (n *Node) execInJob(ctx context.Context, conn io.ReadWriteCloser, o *entropy.TunnelOrder) (err error) {
+func (n *Node) execInJob(ctx context.Context, conn io.ReadWriteCloser, o *jobs.TunnelOrder) (err error) {
 	allowlist := n.conf.Allow
 	if allowlist != "" {
 		if allowlist, err = filepath.Abs(allowlist); err != nil {

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // An unanswered ACK may have been committed, in which case the control plane expects the job to run. So the worker
@@ -9,7 +10,7 @@ import (
 // next heartbeat.
 
 // suspend marks an assignment's ACK as unanswered. The assignment keeps its slot until the ACK is repeated.
-func (s *slots) suspend(a entropy.Assignment) {
+func (s *slots) suspend(a jobs.Assignment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if h := s.held[a.AssignmentID]; h != nil {
@@ -19,7 +20,7 @@ func (s *slots) suspend(a entropy.Assignment) {
 
 // resume returns those of the listed assignments whose ACK is unanswered, and clears that mark so that the caller can
 // repeat the ACK.
-func (s *slots) resume(held []entropy.Held) (as []entropy.Assignment) {
+func (s *slots) resume(held []entropy.Held) (as []jobs.Assignment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range held {
@@ -41,7 +42,7 @@ func (s *session) repeatAcks(held []entropy.Held) {
 				s.n.dropDir(&a)
 				s.ackDuringFetch(&a, s.startFetch(&a, true))
 			} else {
-				s.begin([]entropy.Assignment{a})
+				s.begin([]jobs.Assignment{a})
 			}
 		})
 	}

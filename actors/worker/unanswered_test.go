@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // onceOnly returns a --no-retry job that appends a line to a file.
@@ -60,9 +61,9 @@ func TestNextAgentStartsAnAcceptedJob(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		boot, runs string
-		verdict    entropy.Verdict
+		verdict    jobs.Verdict
 	}{
-		"same boot":  {"first", "run\n", entropy.VerdictAccepted},
+		"same boot":  {"first", "run\n", jobs.VerdictAccepted},
 		"other boot": {"second", "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {

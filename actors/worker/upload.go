@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/transfer"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
@@ -132,7 +133,7 @@ func (s *session) finishLog(r *result, stream string, size int64) error {
 func (s *session) shipRest(r *result, stream string) (stored int64, err error) {
 	c := &r.exit.Completion
 	if output := spooledOutput(&r.exit, stream); output != nil {
-		return s.n.conf.Service.AppendLog(s.ctx, entropy.LogUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, Stream: stream}, output)
+		return s.n.conf.Service.AppendLog(s.ctx, jobs.LogUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, Stream: stream}, output)
 	}
 	err = s.shipLog(c.JobID, c.AssignmentID, stream, s.n.workspaceOf(r), false)
 	return s.n.logs.stored(c.AssignmentID, stream), err

@@ -4,10 +4,11 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// A heartbeat lists an attempt whose result is being uploaded with entropy.PhaseSent. The control plane then gives the
+// A heartbeat lists an attempt whose result is being uploaded with jobs.PhaseSent. The control plane then gives the
 // job's slot to the next job, and restores the attempt's lease if an outage has ended it.
 
 // longUpload is the duration after which an upload causes an early heartbeat.
@@ -32,7 +33,7 @@ func (o *outbox) markUploads(held []entropy.Held) (n int) {
 	defer o.mu.Unlock()
 	for i := range held {
 		if r := o.tracked[held[i].AssignmentID]; r != nil && r.uploads && !r.reported && o.parked[held[i].AssignmentID] == nil && held[i].Spooled {
-			held[i].Phase = entropy.PhaseSent
+			held[i].Phase = jobs.PhaseSent
 			n++
 		}
 	}

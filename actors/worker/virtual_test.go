@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/internal/invariant"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -71,7 +72,7 @@ func (f *fabric) checked(conf *Config, h Handler) Handler {
 		defer f.do(func() { over, f.byID[r.AssignmentID].endedAt = true, time.Now() })
 		f.do(func() {
 			f.byID[r.AssignmentID].runs++
-			a := &entropy.Assignment{JobID: r.JobID, AssignmentID: r.AssignmentID, Attempt: r.Attempt, Spec: f.check.Job(r.JobID).Spec}
+			a := &jobs.Assignment{JobID: r.JobID, AssignmentID: r.AssignmentID, Attempt: r.Attempt, Spec: f.check.Job(r.JobID).Spec}
 			f.check.Started(&invariant.Run{Assignment: a, Worker: conf.Name, Over: func() bool { return over }, Suspended: func() bool { return false }}, conf.Slots)
 		})
 		return h(ctx, r)
@@ -143,7 +144,7 @@ func (f *fabric) wantRanOnce(t *testing.T, as ...*attempt) {
 		j := f.awaitState(t, a, entropy.Succeeded)
 		f.awaitDone(t, a)
 		f.do(func() {
-			if a.runs != 1 || a.next.runs != 0 || a.verdict != entropy.VerdictAccepted || j.Attempt != 1 || j.Losses+j.Failures != 0 {
+			if a.runs != 1 || a.next.runs != 0 || a.verdict != jobs.VerdictAccepted || j.Attempt != 1 || j.Losses+j.Failures != 0 {
 				t.Errorf("%s: %d runs, verdict %q, attempts %+v", j.ID, a.runs, a.verdict, j.Attempts)
 			}
 		})

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
@@ -23,17 +22,17 @@ type wakeLab struct {
 }
 
 func newWakeLab(t *testing.T) *wakeLab {
-	l := &wakeLab{keeper: &keeper{fabric: newFabric(t), values: map[string][]byte{entropy.EnvToken: []byte("ent_job_1")}}, dir: t.TempDir()}
+	l := &wakeLab{keeper: &keeper{fabric: newFabric(t), values: map[string][]byte{jobs.EnvToken: []byte("ent_job_1")}}, dir: t.TempDir()}
 	l.servers.Store("http://127.0.0.1:1")
 	l.node = l.startNode(Config{Service: l.keeper, Exec: true, Slots: 1, DataDir: l.dir, Server: func() string { return l.servers.Load().(string) }})
 	return l
 }
 
 // wake submits a job that the worker takes for a wake, and that does not run again. Its interpreter runs turn for each request.
-func (l *wakeLab) wake(id, turn string, edit func(*entropy.Assignment)) *attempt {
+func (l *wakeLab) wake(id, turn string, edit func(*jobs.Assignment)) *attempt {
 	spec := script(`echo {} >&0; while read -r request; do ` + turn + `; echo {} >&0; done`)
 	spec.Pool, spec.Retry.NoRetry = &jobs.Pool{ID: "p"}, true
-	return l.submitEdited(id, spec, func(a *entropy.Assignment) {
+	return l.submitEdited(id, spec, func(a *jobs.Assignment) {
 		a.Spec.Actor, a.Spec.Named = true, &jobs.ActorName{Kind: "k", Name: id}
 		if edit != nil {
 			edit(a)
@@ -56,20 +55,20 @@ func (l *wakeLab) outputOf(t *testing.T, a *attempt) (text string) {
 // The pool's ID is chosen by the client, so it alone must not give access to an interpreter.
 func TestAnInterpreterServesOneKindAndOwner(t *testing.T) {
 	l := newWakeLab(t)
-	pid := func(id string, edit func(*entropy.Assignment)) string {
+	pid := func(id string, edit func(*jobs.Assignment)) string {
 		return l.outputOf(t, l.wake(id, "echo $$", edit))
 	}
 	seen := map[string]string{pid("first", nil): "first"}
-	l.values = map[string][]byte{entropy.EnvToken: []byte("ent_job_2")}
+	l.values = map[string][]byte{jobs.EnvToken: []byte("ent_job_2")}
 	l.servers.Store("http://127.0.0.1:2")
 	if seen[pid("second", nil)] == "" {
 		t.Error("another token and address started another interpreter")
 	}
-	for name, edit := range map[string]func(*entropy.Assignment){
-		"kind":   func(a *entropy.Assignment) { a.Spec.Named.Kind = "other" },
-		"tenant": func(a *entropy.Assignment) { a.Spec.Tenant = "other" },
-		"owner":  func(a *entropy.Assignment) { a.Submitter = "other" },
-		"deploy": func(a *entropy.Assignment) { a.Spec.Pool = &jobs.Pool{ID: "other"} },
+	for name, edit := range map[string]func(*jobs.Assignment){
+		"kind":   func(a *jobs.Assignment) { a.Spec.Named.Kind = "other" },
+		"tenant": func(a *jobs.Assignment) { a.Spec.Tenant = "other" },
+		"owner":  func(a *jobs.Assignment) { a.Submitter = "other" },
+		"deploy": func(a *jobs.Assignment) { a.Spec.Pool = &jobs.Pool{ID: "other"} },
 	} {
 		if pid("before-"+name, nil) == pid(name, edit) {
 			t.Errorf("another %s got the same interpreter", name)

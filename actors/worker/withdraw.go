@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
@@ -16,7 +17,7 @@ import (
 const stoppedUploadTimeout = 10 * time.Second
 
 // stop applies stop directives to fetches, pending results and running jobs.
-func (n *Node) stop(stops []entropy.StopDirective) {
+func (n *Node) stop(stops []jobs.StopDirective) {
 	n.noteLosses(stops)
 	if len(stops) == 0 {
 		return
@@ -42,7 +43,7 @@ func unwanted(reason entropy.Reason) bool {
 
 // withdraw marks the results of canceled or superseded attempts and interrupts their uploads. It returns the newly
 // marked ones.
-func (o *outbox) withdraw(stops []entropy.StopDirective) (fresh []*result) {
+func (o *outbox) withdraw(stops []jobs.StopDirective) (fresh []*result) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, s := range stops {
@@ -51,7 +52,7 @@ func (o *outbox) withdraw(stops []entropy.StopDirective) (fresh []*result) {
 			continue
 		}
 		// A preempted or evacuated attempt keeps uploading its checkpoint, unless the job is canceled.
-		if r.exit.Completion.Outcome == entropy.OutcomeStopped && !r.waits && (over(&r.exit) || s.Reason != entropy.ReasonCancel) {
+		if r.exit.Completion.Outcome == jobs.OutcomeStopped && !r.waits && (over(&r.exit) || s.Reason != entropy.ReasonCancel) {
 			continue
 		}
 		r.withdrawn = s.Reason
@@ -68,7 +69,7 @@ func (o *outbox) withdraw(stops []entropy.StopDirective) (fresh []*result) {
 func (n *Node) amendWithdrawn(r *result) {
 	x := r.exit
 	c := &x.Completion
-	c.Outcome, c.Reason, c.Message, c.Result = entropy.OutcomeStopped, r.withdrawn, reasons.StoppedInUpload.String(), nil
+	c.Outcome, c.Reason, c.Message, c.Result = jobs.OutcomeStopped, r.withdrawn, reasons.StoppedInUpload.String(), nil
 	if r.withdrawn != entropy.ReasonCancel {
 		x.Files, c.Artifacts, x.Checkpoint = nil, nil, false
 	}
@@ -144,5 +145,5 @@ func (s *session) finishStopped() {
 
 // over reports whether an attempt was canceled or superseded, so that its end is reported before its large artifacts.
 func over(x *spool.Exit) bool {
-	return x.Completion.Outcome == entropy.OutcomeStopped && unwanted(x.Completion.Reason)
+	return x.Completion.Outcome == jobs.OutcomeStopped && unwanted(x.Completion.Reason)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
@@ -46,7 +47,7 @@ func TestCancelBesideTheRun(t *testing.T) {
 	f.awaitDone(t, b)
 	f.do(func() {
 		for _, j := range []*attempt{a, b} {
-			if c := j.completion; c.Outcome != entropy.OutcomeStopped || c.Reason != entropy.ReasonCancel || len(c.Artifacts) > 0 {
+			if c := j.completion; c.Outcome != jobs.OutcomeStopped || c.Reason != entropy.ReasonCancel || len(c.Artifacts) > 0 {
 				t.Errorf("%s: %+v", j.id, c)
 			}
 		}
@@ -67,7 +68,7 @@ func TestCancelDuringCollection(t *testing.T) {
 	spec := script("dd if=/dev/null of=endless bs=1048576 seek=1000000") // a sparse terabyte
 	spec.Artifacts = []string{"endless"}
 	a := f.submit("a", spec)
-	f.await(t, "the collection", func() bool { return len(f.lastHeld) == 1 && f.lastHeld[0].Phase == entropy.PhaseFiles })
+	f.await(t, "the collection", func() bool { return len(f.lastHeld) == 1 && f.lastHeld[0].Phase == jobs.PhaseFiles })
 	f.cancel(a)
 	if j := f.awaitState(t, a, entropy.Canceled); !j.AwaitsFiles(a.id) {
 		t.Errorf("%+v", j.LastAttempt())
@@ -83,7 +84,7 @@ type staleStop struct {
 	amended    atomic.Bool
 }
 
-func (s *staleStop) Complete(ctx context.Context, r entropy.CompleteRequest) ([]entropy.CompletionReply, error) {
+func (s *staleStop) Complete(ctx context.Context, r jobs.CompleteRequest) ([]jobs.CompletionReply, error) {
 	if reasons.StoppedInUpload.In(r.Items[0].Message) {
 		s.amended.Store(true)
 	}
@@ -91,14 +92,14 @@ func (s *staleStop) Complete(ctx context.Context, r entropy.CompleteRequest) ([]
 	s.once.Do(func() {
 		var n *Node
 		s.do(func() { n = s.node })
-		for _, withdrawn := range n.out.withdraw([]entropy.StopDirective{{AssignmentID: r.Items[0].AssignmentID, Reason: entropy.ReasonSuperseded}}) {
+		for _, withdrawn := range n.out.withdraw([]jobs.StopDirective{{AssignmentID: r.Items[0].AssignmentID, Reason: entropy.ReasonSuperseded}}) {
 			s.amend <- func() { n.amendWithdrawn(withdrawn) }
 		}
 	})
 	return replies, err
 }
 
-func (s *staleStop) StageArtifact(ctx context.Context, u entropy.ArtifactUpload, r io.Reader) (int64, error) {
+func (s *staleStop) StageArtifact(ctx context.Context, u jobs.ArtifactUpload, r io.Reader) (int64, error) {
 	if !s.amended.Load() && u.JobID == "a" {
 		s.fromResult.Store(true)
 	}

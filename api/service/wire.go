@@ -19,17 +19,25 @@ const (
 	HeaderAPI = "Entropy-Api"
 	// HeaderWorkerKey carries the worker's key when it registers with a join token.
 	HeaderWorkerKey = "Entropy-Worker-Key"
+	// HeaderEpoch carries the control plane's epoch on every response. The epoch rises whenever a control plane starts or takes
+	// over. In requests, the client sends the newest journal [core.Position] that it has seen, or just the epoch if it knows no more.
+	// This lets a control plane detect that it has been superseded or is running on an outdated copy of the data.
+	HeaderEpoch = "Entropy-Epoch"
+	// HeaderPosition carries the journal's durable [core.Position] on every response to an authenticated caller.
+	HeaderPosition = "Entropy-Position"
+	// HeaderPlanes lists the addresses of a control plane and its synchronous standby as HOST:PORT, separated by spaces. A
+	// control plane that has such a standby sets it on responses to authenticated callers.
+	HeaderPlanes = "Entropy-Planes"
+	// HeaderReach is a header of a worker's heartbeats. Its value is "true" or "false", depending on whether the worker can
+	// reach the standby, followed by a space and the [HeaderPlanes] value that it checked.
+	HeaderReach = "Entropy-Reach"
+	// UpgradeTunnel is the protocol that a connection is upgraded to for a tunnel.
+	UpgradeTunnel = "entropy-tunnel"
 	// APIVersion is the version of the HTTP API that this release speaks.
 	APIVersion = "v1"
-	// HeaderAPILevel is set to APILevel on every response. Release 0.5.0 and earlier omit it, and have level 0.
+	// HeaderAPILevel carries the sender's [core.Level] on every request and response.
 	HeaderAPILevel = "Entropy-Api-Level"
 )
-
-// APILevel tells clients what a control plane can do. It rises when the API gains something that a client must not
-// use with an older control plane.
-//
-// Level 1 added GET /v1/resolve, and the parameter retries for cancel, hold, release, prioritize and wait.
-const APILevel = 1
 
 const (
 	// MaxWait bounds one long poll. Longer waits use several polls.

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/entropytest"
@@ -24,21 +26,21 @@ func concrete(pattern string) string {
 // proves S-1, attacks 2 and 3: every route denies every role that it does not explicitly allow.
 func TestRouteRoleMatrix(t *testing.T) {
 	w, _ := memoryWorld(t)
-	producer, known := newToken(t, entropy.RoleProducer)
+	producer, known := newToken(t, core.RoleProducer)
 	w.auth.Add(known)
 	tokens := map[string]string{"nobody": "", "admin": w.admin, "join": w.join, "worker": w.knowWorker("w1"), "producer": producer}
-	for _, role := range []entropy.Role{entropy.RoleExecutor, entropy.RoleSource, entropy.RoleViewer} { // bus roles
+	for _, role := range []core.Role{core.RoleExecutor, core.RoleSource, core.RoleViewer} { // bus roles
 		secret, known := newToken(t, role)
 		w.auth.Add(known)
 		tokens[string(role)] = secret
 	}
-	callers := map[string]entropy.Principal{}
+	callers := map[string]core.Principal{}
 	for role := range tokens {
-		callers[role] = entropy.Principal{Role: entropy.Role(role)}
+		callers[role] = core.Principal{Role: core.Role(role)}
 	}
-	for _, level := range entropy.Levels {
+	for _, level := range core.Levels {
 		name := "the " + string(level)
-		tokens[name], callers[name] = w.person(string(level), level, "x"), entropy.Principal{Role: entropy.RolePerson, Level: level}
+		tokens[name], callers[name] = w.person(string(level), level, "x"), core.Principal{Role: core.RolePerson, Level: level}
 	}
 	seen := 0
 	for _, rt := range w.server.Routes() {
@@ -60,13 +62,13 @@ func TestRouteRoleMatrix(t *testing.T) {
 			}
 		}
 		worker := strings.HasPrefix(rt.Pattern, "/v1/worker/")
-		if rt.Admits(entropy.Principal{Role: entropy.RoleAdmin}) && !rt.Public && worker || rt.Admits(entropy.Principal{Role: entropy.RoleWorker}) && !rt.Public && !worker {
+		if rt.Admits(core.Principal{Role: core.RoleAdmin}) && !rt.Public && worker || rt.Admits(core.Principal{Role: core.RoleWorker}) && !rt.Public && !worker {
 			t.Errorf("%s %s is open to the wrong role", rt.Method, rt.Pattern)
 		}
-		if rt.Admits(entropy.Principal{Role: entropy.RoleJoin}) && !rt.Public && rt.Pattern != "/v1/worker/register" && rt.Pattern != "/v1/worker/join" {
+		if rt.Admits(core.Principal{Role: core.RoleJoin}) && !rt.Public && rt.Pattern != "/v1/worker/register" && rt.Pattern != "/v1/worker/join" {
 			t.Errorf("%s %s is open to a join token", rt.Method, rt.Pattern)
 		}
-		if rt.Admits(entropy.Principal{Role: "standby"}) != (rt.Public || rt.Pattern == "/v1/standby/join") {
+		if rt.Admits(core.Principal{Role: "standby"}) != (rt.Public || rt.Pattern == "/v1/standby/join") {
 			t.Errorf("%s %s has the wrong access for a standby token", rt.Method, rt.Pattern)
 		}
 	}
@@ -94,7 +96,7 @@ func TestBadCredentials(t *testing.T) {
 		b[i] ^= 1
 		return string(b)
 	}
-	other, _ := newToken(t, entropy.RoleAdmin) // well-formed, unknown
+	other, _ := newToken(t, core.RoleAdmin) // well-formed, unknown
 	forged, err := identity.NewWorkerKey("w1")
 	if err != nil {
 		t.Fatal(err)
@@ -204,7 +206,7 @@ func TestRevokeEndsOpenRequests(t *testing.T) {
 // proves S-2, attack 6: responses report a token's expiry time, and an expired token is refused.
 func TestTokenExpires(t *testing.T) {
 	w, _ := memoryWorld(t)
-	secret, tok := newToken(t, entropy.RoleAdmin)
+	secret, tok := newToken(t, core.RoleAdmin)
 	soon := time.Now().Add(time.Hour)
 	tok.ExpiresAt = &soon
 	w.auth.Add(tok)
@@ -226,9 +228,9 @@ func TestRegistrationIdentity(t *testing.T) {
 	}
 	key := w.key("w1")
 	good := body(identity.Hash(key))
-	join := func(header string) map[string]string { return map[string]string{entropy.HeaderWorkerKey: header} }
+	join := func(header string) map[string]string { return map[string]string{service.HeaderWorkerKey: header} }
 	const path = "/v1/worker/register"
-	w.want(request{method: "POST", path: path, token: w.join, body: good}, 400, entropy.HeaderWorkerKey)
+	w.want(request{method: "POST", path: path, token: w.join, body: good}, 400, service.HeaderWorkerKey)
 	w.want(request{method: "POST", path: path, token: w.join, body: good, header: join("rubbish")}, 401)
 	w.want(request{method: "POST", path: path, token: w.join, body: good, header: join(w.admin)}, 401)
 	w.want(request{method: "POST", path: path, token: w.join, body: body(identity.Hash(w.key("w2"))), header: join(key)}, 403, "key_hash")

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -29,14 +31,14 @@ func (s *Server) requestAction(w *response, r *http.Request) error {
 	var body actionBody
 	q := newQuery(r)
 	wait := q.wait("wait")
-	if err := cmp.Or(q.err(), readJSON(w, r, entropy.MaxActionSize+smallBody, &body.envelope), applyIdempotencyKey(r, &body)); err != nil {
+	if err := cmp.Or(q.err(), readJSON(w, r, actions.MaxActionSize+smallBody, &body.envelope), applyIdempotencyKey(r, &body)); err != nil {
 		return err
 	}
 	result, err := s.conf.Service.RequestAction(r.Context(), entropy.ActionRequest{Envelope: body.envelope})
 	if err != nil {
 		return err
 	}
-	if who := entropy.PrincipalFrom(r.Context()); who.Within() != "" && !rights.Requested(who, &result.Action.Action) {
+	if who := core.PrincipalFrom(r.Context()); who.Within() != "" && !rights.Requested(who, &result.Action.Action) {
 		return entropy.Errorf(entropy.CodeConflict, "another user has already requested an action with this ID or idempotency key").
 			WithHint("choose a different one, or omit it")
 	}
@@ -57,7 +59,7 @@ func (s *Server) listActions(w *response, r *http.Request) error {
 		Limit: int(q.number("limit", 0, entropy.MaxBatch)), Cursor: q.text("cursor")}
 	for _, v := range q.all("state") {
 		for name := range strings.SplitSeq(v, ",") {
-			state, err := entropy.ParseActionState(name)
+			state, err := actions.ParseActionState(name)
 			if err != nil {
 				q.bad("unknown state %.40q", name)
 			}
@@ -72,9 +74,9 @@ func (s *Server) listActions(w *response, r *http.Request) error {
 		return err
 	}
 	if page.Actions == nil {
-		page.Actions = []*entropy.Action{}
+		page.Actions = []*actions.Action{}
 	}
-	if who := entropy.PrincipalFrom(r.Context()); !redact.SeesAll(who) && who.Within() == "" {
+	if who := core.PrincipalFrom(r.Context()); !redact.SeesAll(who) && who.Within() == "" {
 		for i, a := range page.Actions { // hide every digest: a summary does not show whether the hashed request has environment variables
 			summary := *a
 			summary.Digest, page.Actions[i] = "", &summary
@@ -86,14 +88,14 @@ func (s *Server) listActions(w *response, r *http.Request) error {
 // actionID returns the action ID from the request path.
 func actionID(r *http.Request) (entropy.ActionID, error) {
 	id := r.PathValue("id")
-	return entropy.ActionID(id), entropy.ValidateID("action id", id)
+	return entropy.ActionID(id), core.ValidateID("action id", id)
 }
 
 // mayFollow returns an error unless the caller may see the action. Producers and users can see only their own
 // actions, and cannot tell whether others exist.
 func (s *Server) mayFollow(ctx context.Context, id entropy.ActionID) error {
-	who := entropy.PrincipalFrom(ctx)
-	if who.Role != entropy.RoleProducer && who.Within() == "" {
+	who := core.PrincipalFrom(ctx)
+	if who.Role != core.RoleProducer && who.Within() == "" {
 		return nil
 	}
 	a, err := s.conf.Service.Action(ctx, id)
@@ -132,7 +134,7 @@ func (s *Server) getAction(w *response, r *http.Request) error {
 
 // streamAction streams an action's events, from the beginning or from Last-Event-ID.
 func (s *Server) streamAction(w *response, r *http.Request, id entropy.ActionID) error {
-	f := entropy.EventFilter{Entity: entropy.Entity(entropy.KindAction, string(id))}
+	f := entropy.EventFilter{Entity: core.Entity(actions.KindAction, string(id))}
 	if err := noQuery(r); err != nil {
 		return err
 	}
@@ -140,14 +142,14 @@ func (s *Server) streamAction(w *response, r *http.Request, id entropy.ActionID)
 		return err
 	}
 	if last := r.Header.Get("Last-Event-ID"); last != "" {
-		pos, err := entropy.ParsePosition(last)
+		pos, err := core.ParsePosition(last)
 		if err != nil {
 			return err
 		}
 		f.After = pos
 	}
 	return s.streamEvents(w, r, f, func(typ string) bool {
-		return typ == entropy.ActionSucceededType || typ == entropy.ActionFailedType || typ == entropy.ActionCanceledType
+		return typ == actions.ActionSucceededType || typ == actions.ActionFailedType || typ == actions.ActionCanceledType
 	})
 }
 
@@ -157,10 +159,10 @@ func (s *Server) setAction(w *response, r *http.Request) error {
 		return err
 	}
 	verb := entropy.ActionVerb(r.PathValue("verb"))
-	if verb != entropy.ActionApprove && verb != entropy.ActionReject && verb != entropy.ActionCancel {
+	if verb != actions.ActionApprove && verb != actions.ActionReject && verb != actions.ActionCancel {
 		return entropy.Errorf(entropy.CodeNotFound, "unknown operation %.40q for an action", string(verb)).WithHint("use approve, reject or cancel")
 	}
-	if who := entropy.PrincipalFrom(r.Context()); verb != entropy.ActionCancel && (who.Role == entropy.RoleProducer || who.Within() != "") {
+	if who := core.PrincipalFrom(r.Context()); verb != actions.ActionCancel && (who.Role == core.RoleProducer || who.Within() != "") {
 		return refused(who, string(verb)+" actions")
 	}
 	op, err := operation(w, r)
@@ -196,7 +198,7 @@ func (s *Server) listDeadLetters(w *response, r *http.Request) error {
 // deadLetterID returns the dead letter ID from the request path.
 func deadLetterID(r *http.Request) (string, error) {
 	id := r.PathValue("id")
-	return id, entropy.ValidateID("dead letter", id)
+	return id, core.ValidateID("dead letter", id)
 }
 
 func (s *Server) getDeadLetter(w *response, r *http.Request) error {
@@ -225,7 +227,7 @@ func (s *Server) replayDeadLetter(w *response, r *http.Request) error {
 		return err
 	}
 	replay := s.conf.Service.ReplayDeadLetter
-	if forcer, ok := s.conf.Service.(entropy.ReplayForcer); ok && strings.HasSuffix(r.URL.Path, "/force-replay") {
+	if forcer, ok := s.conf.Service.(actions.ReplayForcer); ok && strings.HasSuffix(r.URL.Path, "/force-replay") {
 		replay = forcer.ForceReplay
 	}
 	result, err := replay(r.Context(), id, op)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
 
@@ -83,7 +85,7 @@ func TestActionServiceCarriesEveryField(t *testing.T) {
 	check("Actions", err, page, answer(new(entropy.ActionPage)), f)
 	x, err := s.ExplainAction(ctx, "a")
 	check("ExplainAction", err, x, answer(new(entropy.ActionExplanation)), entropy.ActionID("a"))
-	for _, verb := range []entropy.ActionVerb{entropy.ActionApprove, entropy.ActionReject, entropy.ActionCancel} {
+	for _, verb := range []entropy.ActionVerb{actions.ActionApprove, actions.ActionReject, actions.ActionCancel} {
 		info, err = s.SetAction(ctx, "a", verb, op)
 		check("SetAction", err, info, answer(new(entropy.ActionInfo)), entropy.ActionID("a"), verb, op)
 	}
@@ -122,7 +124,7 @@ func TestActionWaitAndStream(t *testing.T) {
 // or approve any.
 func TestProducer(t *testing.T) {
 	w, _ := memoryWorld(t)
-	secret, tok := newToken(t, entropy.RoleProducer)
+	secret, tok := newToken(t, core.RoleProducer)
 	w.auth.Add(tok)
 	ask := func(id, token string) {
 		t.Helper()

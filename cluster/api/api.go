@@ -1,5 +1,5 @@
 // Package api is the control plane's HTTP server. It exposes [entropy.Service] as JSON and server-sent events,
-// and [entropy.WorkerService] as the worker protocol.
+// and [service.WorkerService] as the worker protocol.
 //
 // A table in routes.go lists each route's method, pattern, allowed roles and time limit. The ServeMux, the role
 // check, the test of the OpenAPI document and the metric labels all derive from that table.
@@ -29,6 +29,12 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/cluster/internal/guesses"
 	"github.com/entropy-fabric/entropy/internal/files/browse"
@@ -38,16 +44,16 @@ import (
 type Config struct {
 	// Service and Worker handle the requests. The server does not own either.
 	Service entropy.Service
-	Worker  entropy.WorkerService
+	Worker  service.WorkerService
 	// Auth authenticates callers. The server adds a worker's key to it when the worker's registration is
 	// accepted. The owner of Auth must load the known keys at startup.
 	Auth *identity.Authenticator
 	// Tunnels connects clients to endpoints on workers; nil disables tunnels.
 	Tunnels Tunnels
 	// Actors serves mailboxes and signals; nil means 404.
-	Actors entropy.ActorService
+	Actors jobs.ActorService
 	// Batch prepares jobs for the sbatch command. If it is nil, its routes return 404.
-	Batch entropy.BatchService
+	Batch jobs.BatchService
 	// Tokens manages tokens and enrolls workers. If it is nil, those routes are disabled and a join token can
 	// register any worker.
 	Tokens Tokens
@@ -58,15 +64,15 @@ type Config struct {
 	// Entropy serves the results of anomaly detection; nil means 404.
 	Entropy entropy.EntropyService
 	// Rules serves the rules that turn anomalies into actions; nil disables rules.
-	Rules entropy.RuleService
+	Rules analysis.RuleService
 	// Analytics serves ledger queries; nil means 404.
-	Analytics entropy.AnalyticsService
+	Analytics analysis.AnalyticsService
 	// Commands lists the action commands that the caller may request; nil means none.
-	Commands func(ctx context.Context) ([]entropy.CommandInfo, error)
+	Commands func(ctx context.Context) ([]actions.CommandInfo, error)
 	// Executors lists the executors of actions; nil means none.
-	Executors func(ctx context.Context) ([]entropy.ExecutorInfo, error)
+	Executors func(ctx context.Context) ([]actions.ExecutorInfo, error)
 	// Members lists the gossip members; nil means that gossip is disabled.
-	Members func() []entropy.Member
+	Members func() []auth.Member
 	// Keys rotates the shared gossip keys; nil means that there are none.
 	Keys Keys
 	// Authority rotates the cluster's certificate authority; nil means that there is none.
@@ -86,19 +92,19 @@ type Config struct {
 	Find func(ctx context.Context, part string, limit int, kinds ...string) ([]string, error)
 	// Usage reports the resource usage over a period, and Samples reports the usage of a running job. They are nil if
 	// usage is not recorded.
-	Usage   func(ctx context.Context, q entropy.UsageQuery) (entropy.UsageReport, error)
-	Samples func(id entropy.JobID) entropy.SampleSeries
+	Usage   func(ctx context.Context, q service.UsageQuery) (service.UsageReport, error)
+	Samples func(id entropy.JobID) jobs.SampleSeries
 	// History returns the attempts that each worker has run since the given time; nil means 404.
-	History func(since time.Time) entropy.History
+	History func(since time.Time) jobs.History
 	// Tenants returns each tenant's quota and usage. It is optional.
-	Tenants func(ctx context.Context) ([]entropy.TenantInfo, error)
+	Tenants func(ctx context.Context) ([]service.TenantInfo, error)
 	// Disk measures and frees the disk space of tenants; nil means 404.
-	Disk entropy.DiskService
+	Disk service.DiskService
 	// Transfers resumes uploads, and lists the results of other jobs that a job takes as inputs. If it is nil, its
 	// routes return 404.
 	Transfers Transfers
 	// Waiting explains why jobs have not started yet; nil means 404.
-	Waiting func(ctx context.Context) ([]entropy.Waiting, error)
+	Waiting func(ctx context.Context) ([]jobs.Waiting, error)
 	// Overview reports what needs attention, and sorts job lists; nil means 404.
 	Overview Overview
 	// Address is the URL at which workers reach this server; "" means unknown.
@@ -112,7 +118,7 @@ type Config struct {
 	// Standby replicates data to a standby; nil disables standbys.
 	Standby Standby
 	// StandbyReport is called when an asynchronous standby reports that it is alive; nil disables such reports.
-	StandbyReport func(entropy.StandbyReport)
+	StandbyReport func(core.StandbyReport)
 	// Pair manages synchronous replication to a second control plane; nil disables it.
 	Pair Pair
 	// Pruner applies the retention policy. It is optional.
@@ -166,7 +172,7 @@ func (c Config) withDefaults() Config {
 		c.Superseded = func(entropy.Position) {}
 	}
 	if c.Members == nil {
-		c.Members = func() []entropy.Member { return []entropy.Member{} }
+		c.Members = func() []auth.Member { return []auth.Member{} }
 	}
 	if c.Ready == nil {
 		c.Ready = func() error { return nil }

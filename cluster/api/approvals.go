@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // Approvals receives responses to approval requests that were sent to external systems. A signature, not a
@@ -67,7 +68,7 @@ func (s *Server) webhookApproval(w *response, r *http.Request) error {
 	q := newQuery(r)
 	key := q.text("key")
 	verb := entropy.ActionVerb(r.PathValue("verb"))
-	if verb != entropy.ActionApprove && verb != entropy.ActionReject {
+	if verb != actions.ActionApprove && verb != actions.ActionReject {
 		return entropy.Errorf(entropy.CodeNotFound, "unknown approval response %.40q", string(verb)).WithHint("use approve or reject")
 	}
 	var op entropy.Operation

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/pages"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 )
@@ -53,12 +55,12 @@ func (s *Server) arrayFailures(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out, place := entropy.ArrayFailures{Causes: []entropy.FailureCause{}}, map[string]int{}
+	out, place := service.ArrayFailures{Causes: []service.FailureCause{}}, map[string]int{}
 	err = s.eachFailure(r.Context(), array, retries, func(j *entropy.Job) (bool, error) {
 		line, err := s.lastError(r.Context(), j)
 		key := fmt.Sprintf("%s %d %s %s", j.Reason, *cmp.Or(j.ExitCode, new(0)), j.Signal, numbers.ReplaceAllString(cmp.Or(line, j.Message), "0"))
 		if _, ok := place[key]; !ok {
-			place[key], out.Causes = len(out.Causes), append(out.Causes, entropy.FailureCause{})
+			place[key], out.Causes = len(out.Causes), append(out.Causes, service.FailureCause{})
 		}
 		c := &out.Causes[place[key]]
 		c.Count, c.Message, c.LastLine = c.Count+1, cmp.Or(j.Message, string(j.Reason)), line
@@ -74,7 +76,7 @@ func (s *Server) arrayFailures(w *response, r *http.Request) error {
 		states = reruns.MemberStates(array)
 	}
 	out.Failed = max(states[entropy.Failed], out.Examined)
-	slices.SortStableFunc(out.Causes, func(a, b entropy.FailureCause) int { return cmp.Compare(b.Count, a.Count) })
+	slices.SortStableFunc(out.Causes, func(a, b service.FailureCause) int { return cmp.Compare(b.Count, a.Count) })
 	return answer(w, http.StatusOK, out)
 }
 
@@ -95,7 +97,7 @@ func (s *Server) eachFailure(ctx context.Context, array *entropy.Job, retries bo
 				return err
 			}
 			if last := j.LastAttempt(); filter.Held && j.Reason == "" {
-				if last == nil || last.End != entropy.EndFailed {
+				if last == nil || last.End != jobs.EndFailed {
 					continue
 				}
 				j = new(*j)

@@ -6,14 +6,15 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 )
 
 // Authority rotates the certificate authority that authenticates the control plane. It is safe for concurrent use.
 type Authority interface {
 	// Rotate performs one phase of a rotation. Repeating a phase has no effect.
-	Rotate(ctx context.Context, r entropy.AuthorityRotationRequest) (entropy.AuthorityState, error)
+	Rotate(ctx context.Context, r auth.AuthorityRotationRequest) (auth.AuthorityState, error)
 	// State returns the progress of the rotation.
-	State(ctx context.Context) (entropy.AuthorityState, error)
+	State(ctx context.Context) (auth.AuthorityState, error)
 }
 
 var errNoAuthority = entropy.Errorf(entropy.CodeNotFound, "this server has no certificate authority").WithHint("send the request to the control plane")
@@ -29,7 +30,7 @@ func (s *Server) getAuthority(w *response, r *http.Request) error {
 }
 
 func (s *Server) rotateAuthority(w *response, r *http.Request) error {
-	var body entropy.AuthorityRotationRequest
+	var body auth.AuthorityRotationRequest
 	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body), body.Validate()); err != nil {
 		return err
 	}

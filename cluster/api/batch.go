@@ -5,10 +5,11 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func (s *Server) probeDirectory(w *response, r *http.Request) error {
-	var body entropy.DirectoryProbe
+	var body jobs.DirectoryProbe
 	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}

@@ -9,13 +9,15 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/api"
+	"github.com/entropy-fabric/entropy/internal/workerclient"
 )
 
 // instant is a service that returns immediately, so that benchmarks measure only the transport.
 type instant struct {
 	recorder
-	claim entropy.ClaimReply
+	claim jobs.ClaimReply
 }
 
 func (s *instant) Submit(_ context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
@@ -26,22 +28,22 @@ func (s *instant) Submit(_ context.Context, subs []entropy.Submission) ([]entrop
 	return out, nil
 }
 
-func (s *instant) Claim(context.Context, entropy.ClaimRequest) (entropy.ClaimReply, error) {
+func (s *instant) Claim(context.Context, jobs.ClaimRequest) (jobs.ClaimReply, error) {
 	return s.claim, nil
 }
 
-func (s *instant) Ack(_ context.Context, r entropy.AckRequest) ([]entropy.ItemResult, error) {
-	out := make([]entropy.ItemResult, len(r.Items))
+func (s *instant) Ack(_ context.Context, r jobs.AckRequest) ([]jobs.ItemResult, error) {
+	out := make([]jobs.ItemResult, len(r.Items))
 	for i := range out {
 		out[i].AssignmentID = r.Items[i].AssignmentID
 	}
 	return out, nil
 }
 
-func (s *instant) Complete(_ context.Context, r entropy.CompleteRequest) ([]entropy.CompletionReply, error) {
-	out := make([]entropy.CompletionReply, len(r.Items))
+func (s *instant) Complete(_ context.Context, r jobs.CompleteRequest) ([]jobs.CompletionReply, error) {
+	out := make([]jobs.CompletionReply, len(r.Items))
 	for i := range out {
-		out[i] = entropy.CompletionReply{AssignmentID: r.Items[i].AssignmentID, Verdict: entropy.VerdictAccepted}
+		out[i] = jobs.CompletionReply{AssignmentID: r.Items[i].AssignmentID, Verdict: jobs.VerdictAccepted}
 	}
 	return out, nil
 }
@@ -51,13 +53,13 @@ func typicalSpec() entropy.JobSpec {
 		Artifacts: []string{"*.txt"}, RunTimeout: entropy.Duration(time.Minute)}
 }
 
-func completions(n int) entropy.CompleteRequest {
-	req := entropy.CompleteRequest{Incarnation: 7}
+func completions(n int) jobs.CompleteRequest {
+	req := jobs.CompleteRequest{Incarnation: 7}
 	code, now := 0, time.Now().UTC()
 	for i := range n {
-		req.Items = append(req.Items, entropy.Completion{JobID: entropy.JobID(entropy.NewID()), AssignmentID: entropy.AssignmentID(entropy.NewID()), SpoolID: "spool",
-			CompletionSeq: uint64(i), Outcome: entropy.OutcomeSucceeded, ExitCode: &code, StartedAt: now, FinishedAt: now,
-			Usage: &entropy.Usage{UserCPU: 1e6, SystemCPU: 1e6, MaxRSS: 1 << 20, Wall: 2e6}})
+		req.Items = append(req.Items, jobs.Completion{JobID: entropy.JobID(entropy.NewID()), AssignmentID: entropy.AssignmentID(entropy.NewID()), SpoolID: "spool",
+			CompletionSeq: uint64(i), Outcome: jobs.OutcomeSucceeded, ExitCode: &code, StartedAt: now, FinishedAt: now,
+			Usage: &jobs.Usage{UserCPU: 1e6, SystemCPU: 1e6, MaxRSS: 1 << 20, Wall: 2e6}})
 	}
 	return req
 }
@@ -71,10 +73,10 @@ func BenchmarkWire(b *testing.B) {
 			s.fill = func(any) {}
 			subs := make([]entropy.Submission, batch)
 			req := completions(batch)
-			ack := entropy.AckRequest{Incarnation: 7}
+			ack := jobs.AckRequest{Incarnation: 7}
 			for i := range subs {
 				subs[i] = entropy.Submission{ID: req.Items[i].JobID, Spec: typicalSpec()}
-				s.claim.Assignments = append(s.claim.Assignments, entropy.Assignment{JobID: req.Items[i].JobID, AssignmentID: req.Items[i].AssignmentID, Attempt: 1,
+				s.claim.Assignments = append(s.claim.Assignments, jobs.Assignment{JobID: req.Items[i].JobID, AssignmentID: req.Items[i].AssignmentID, Attempt: 1,
 					TTL: entropy.Duration(15 * time.Second), AckTimeout: entropy.Duration(10 * time.Second), Spec: typicalSpec()})
 				ack.Items = append(ack.Items, entropy.Held{JobID: req.Items[i].JobID, AssignmentID: req.Items[i].AssignmentID})
 			}
@@ -84,12 +86,12 @@ func BenchmarkWire(b *testing.B) {
 			ctx := context.Background()
 			b.ReportAllocs()
 			b.ResetTimer()
-			jobs := 0
+			jobCount := 0
 			for b.Loop() {
 				if _, err := admin.Submit(ctx, subs); err != nil {
 					b.Fatal(err)
 				}
-				if _, err := worker.Claim(ctx, entropy.ClaimRequest{Incarnation: 7, ClaimSeq: 1, Want: batch}); err != nil {
+				if _, err := worker.Claim(ctx, jobs.ClaimRequest{Incarnation: 7, ClaimSeq: 1, Want: batch}); err != nil {
 					b.Fatal(err)
 				}
 				if _, err := worker.Ack(ctx, ack); err != nil {
@@ -98,9 +100,9 @@ func BenchmarkWire(b *testing.B) {
 				if _, err := worker.Complete(ctx, req); err != nil {
 					b.Fatal(err)
 				}
-				jobs += batch
+				jobCount += batch
 			}
-			b.ReportMetric(float64(jobs)/b.Elapsed().Seconds(), "jobs/s")
+			b.ReportMetric(float64(jobCount)/b.Elapsed().Seconds(), "jobs/s")
 		})
 	}
 }
@@ -111,16 +113,16 @@ func BenchmarkDecode(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	for name, decode := range map[string]func(v *entropy.CompleteRequest) error{
-		"encoding/json": func(v *entropy.CompleteRequest) error { return json.Unmarshal(body, v) },
-		"strict":        func(v *entropy.CompleteRequest) error { return api.DecodeJSON(body, v) },
-		"scan only":     func(v *entropy.CompleteRequest) error { return api.Scan(body, v) },
+	for name, decode := range map[string]func(v *jobs.CompleteRequest) error{
+		"encoding/json": func(v *jobs.CompleteRequest) error { return json.Unmarshal(body, v) },
+		"strict":        func(v *jobs.CompleteRequest) error { return api.DecodeJSON(body, v) },
+		"scan only":     func(v *jobs.CompleteRequest) error { return api.Scan(body, v) },
 	} {
 		b.Run(name, func(b *testing.B) {
 			b.SetBytes(int64(len(body)))
 			b.ReportAllocs()
 			for b.Loop() {
-				var v entropy.CompleteRequest
+				var v jobs.CompleteRequest
 				if err := decode(&v); err != nil {
 					b.Fatal(err)
 				}
@@ -134,20 +136,20 @@ func BenchmarkDecode(b *testing.B) {
 func BenchmarkWorkerCalls(b *testing.B) {
 	s := &instant{}
 	s.fill = func(any) {}
-	s.claim.Assignments = []entropy.Assignment{{JobID: "j1", AssignmentID: "a1", Attempt: 1, Spec: typicalSpec()}}
+	s.claim.Assignments = []jobs.Assignment{{JobID: "j1", AssignmentID: "a1", Attempt: 1, Spec: typicalSpec()}}
 	w := newWorld(b, s, s, nil)
 	w.knowWorker("w1")
 	for _, c := range []struct {
 		name   string
-		client *entropy.Client
+		client *workerclient.Client
 	}{{"key", w.workerClient("w1")}, {"signed", w.signedClient("w1")}} {
 		for name, call := range map[string]func(context.Context) error{
 			"heartbeat": func(ctx context.Context) error {
-				_, err := c.client.Heartbeat(ctx, entropy.Heartbeat{Incarnation: 7, Seq: 1})
+				_, err := c.client.Heartbeat(ctx, jobs.Heartbeat{Incarnation: 7, Seq: 1})
 				return err
 			},
 			"claim": func(ctx context.Context) error {
-				_, err := c.client.Claim(ctx, entropy.ClaimRequest{Incarnation: 7, ClaimSeq: 1, Want: 1})
+				_, err := c.client.Claim(ctx, jobs.ClaimRequest{Incarnation: 7, ClaimSeq: 1, Want: 1})
 				return err
 			},
 		} {

@@ -13,7 +13,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 	"github.com/entropy-fabric/entropy/internal/format/strictjson"
 )
@@ -22,7 +24,7 @@ import (
 const (
 	smallBody = 64 << 10 // for a single operation or claim
 	batchBody = 1 << 20  // up to MaxBatch identifiers with a few words each
-	largeBody = entropy.MaxRequest
+	largeBody = service.MaxRequest
 )
 
 // largeBodyTimeout is the timeout for reading a large JSON body. It is generous because the sender is authenticated and
@@ -40,7 +42,7 @@ func readJSON(w *response, r *http.Request, limit int64, v any) error {
 	if err := readBody(w, r, limit, buf); err != nil {
 		return err
 	}
-	if batch, ok := v.(*entropy.IngestRequest); ok && skimIngest(buf.Bytes(), batch) {
+	if batch, ok := v.(*analysis.IngestRequest); ok && skimIngest(buf.Bytes(), batch) {
 		return nil
 	}
 	if err := decodeJSON(buf.Bytes(), v); err != nil {
@@ -141,7 +143,7 @@ func decodeJSON(b []byte, v any) error {
 	if err == nil {
 		unmarshal := json.Unmarshal
 		switch v.(type) {
-		case *entropy.CompleteRequest, *jobs.TurnCommit, *jobs.NamedMessage:
+		case *jobs.CompleteRequest, *jobs.TurnCommit, *jobs.NamedMessage:
 			unmarshal = fastjson.Unmarshal
 		}
 		err = unmarshal(b, v)

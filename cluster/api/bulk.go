@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func (s *Server) holdJob(w *response, r *http.Request) error {
@@ -18,14 +19,14 @@ func (s *Server) releaseJob(w *response, r *http.Request) error {
 }
 
 func (s *Server) requeueJob(w *response, r *http.Request) error {
-	service, ok := s.conf.Service.(entropy.Requeuer)
+	service, ok := s.conf.Service.(jobs.Requeuer)
 	if !ok {
 		return entropy.Errorf(entropy.CodeNotFound, "this server cannot requeue jobs")
 	}
 	return s.changeJob(w, r, service.Requeue)
 }
 
-// priorityBody is an [entropy.PriorityRequest] whose priority may be missing.
+// priorityBody is an [service.PriorityRequest] whose priority may be missing.
 type priorityBody struct {
 	Priority *int   `json:"priority"`
 	ID       string `json:"operation_id"`

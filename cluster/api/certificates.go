@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
@@ -14,9 +15,9 @@ import (
 // Certificates issues and verifies client certificates. It is safe for concurrent use.
 type Certificates interface {
 	// Certify issues a certificate for the caller in ctx, who must hold a token.
-	Certify(ctx context.Context, r entropy.CertificateRequest) (entropy.Certificate, error)
+	Certify(ctx context.Context, r auth.CertificateRequest) (auth.Certificate, error)
 	// Judge checks whether cert is valid for the principal. cert is nil if the client presented none.
-	Judge(cert *x509.Certificate, who entropy.Principal) identity.Judgment
+	Judge(cert *x509.Certificate, who core.Principal) identity.Judgment
 }
 
 var errNoCertificate = entropy.Errorf(entropy.CodeForbidden,
@@ -28,7 +29,7 @@ var uncertified = map[string]bool{"/v1/worker/join": true, "/v1/certificates": t
 
 // checkCertificate rejects a caller that did not present its own valid certificate. If the certificate needs
 // replacing, the connection is closed after the response, so that the client has to reconnect.
-func (s *Server) checkCertificate(w *response, r *http.Request, p entropy.Principal, rt route) error {
+func (s *Server) checkCertificate(w *response, r *http.Request, p core.Principal, rt route) error {
 	if s.conf.Certificates == nil || p.Role == core.RoleStandby { // like a new worker, a new standby has only its token
 		return nil
 	}
@@ -47,7 +48,7 @@ func (s *Server) checkCertificate(w *response, r *http.Request, p entropy.Princi
 }
 
 func (s *Server) certify(w *response, r *http.Request) error {
-	var body entropy.CertificateRequest
+	var body auth.CertificateRequest
 	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body), body.Validate()); err != nil {
 		return err
 	}

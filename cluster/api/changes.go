@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -12,7 +13,7 @@ import (
 // hideChanges hides the hashes of a job's changes from all but its owner and admins. With such a hash, an operator
 // could submit the changes as a project, and a worker could download them.
 func hideChanges(ctx context.Context, records rights.Records, j *entropy.Job) *entropy.Job {
-	who := entropy.PrincipalFrom(ctx)
+	who := core.PrincipalFrom(ctx)
 	if j == nil || redact.SeesAll(who) || len(j.Deliveries()) == 0 {
 		return j
 	}

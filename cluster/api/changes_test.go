@@ -7,19 +7,21 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 )
 
 func TestOnlyOwnerAndAdminsSeeTheHashOfChanges(t *testing.T) {
 	sum := strings.Repeat("a", 64)
-	d := entropy.FileDelivery{Changes: &entropy.Tree{SHA256: sum, Files: 2}}
-	person := func(name string, level entropy.Role) entropy.Principal {
-		return entropy.Principal{Role: entropy.RolePerson, Name: name, Level: level}
+	d := jobs.FileDelivery{Changes: &entropy.Tree{SHA256: sum, Files: 2}}
+	person := func(name string, level core.Role) core.Principal {
+		return core.Principal{Role: core.RolePerson, Name: name, Level: level}
 	}
-	owner, admin := person("alice", entropy.RoleUser), person("root", entropy.RoleAdmin)
-	j := &entropy.Job{Principal: owner.String(), Attempts: []entropy.Attempt{{Deliveries: []entropy.FileDelivery{d}}}}
-	for _, who := range []entropy.Principal{person("olga", entropy.RoleOperator), person("carol", entropy.RoleUser), owner, admin} {
-		got := shownJob(entropy.WithPrincipal(t.Context(), who), nil, j).Deliveries()[0].Changes
+	owner, admin := person("alice", core.RoleUser), person("root", core.RoleAdmin)
+	j := &entropy.Job{Principal: owner.String(), Attempts: []entropy.Attempt{{Deliveries: []jobs.FileDelivery{d}}}}
+	for _, who := range []core.Principal{person("olga", core.RoleOperator), person("carol", core.RoleUser), owner, admin} {
+		got := shownJob(core.WithPrincipal(t.Context(), who), nil, j).Deliveries()[0].Changes
 		if (got.SHA256 == sum) != (who.Name == owner.Name || who.Name == admin.Name) || got.Files != 2 {
 			t.Errorf("%s sees %+v", who, got)
 		}
@@ -42,12 +44,12 @@ func (k knownJobs) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error
 }
 
 func TestTheEventsOfARetryShowItsChangesOnlyToItsOwner(t *testing.T) {
-	alice, carol := entropy.Principal{Role: entropy.RolePerson, Name: "alice"}, entropy.Principal{Role: entropy.RolePerson, Name: "carol"}
+	alice, carol := core.Principal{Role: core.RolePerson, Name: "alice"}, core.Principal{Role: core.RolePerson, Name: "carol"}
 	s := &Server{conf: Config{Service: knownJobs{jobs: map[entropy.JobID]*entropy.Job{
 		"first": {Principal: alice.String()}, "retry": {Principal: carol.String(), Spec: entropy.JobSpec{RetryOf: "first"}}}}}}
-	e := entropy.Event{EntityID: entropy.Entity(entropy.KindJob, "retry"), Type: entropy.JobEvidence, Attrs: []byte(`{"delivery":{"changes":{"tree":"hash"}}}`)}
-	for _, who := range []entropy.Principal{alice, carol} {
-		if got, _ := s.reader(entropy.WithPrincipal(t.Context(), who)).Event(e); strings.Contains(string(got.Attrs), "hash") != (who.Name == "carol") {
+	e := entropy.Event{EntityID: core.Entity(entropy.KindJob, "retry"), Type: entropy.JobEvidence, Attrs: []byte(`{"delivery":{"changes":{"tree":"hash"}}}`)}
+	for _, who := range []core.Principal{alice, carol} {
+		if got, _ := s.reader(core.WithPrincipal(t.Context(), who)).Event(e); strings.Contains(string(got.Attrs), "hash") != (who.Name == "carol") {
 			t.Errorf("%s sees %s", who, got.Attrs)
 		}
 	}

@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // offerCheckpoint tells a worker whether a checkpoint would be accepted. A worker also uses it to report that a
 // checkpoint could not be saved.
 func (s *Server) offerCheckpoint(w *response, r *http.Request) error {
-	var body entropy.CheckpointOffer
+	var body jobs.CheckpointOffer
 	if err := readWorker(w, r, smallBody, &body); err != nil {
 		return err
 	}
@@ -24,13 +26,13 @@ func (s *Server) offerCheckpoint(w *response, r *http.Request) error {
 
 // commitCheckpoint records an uploaded checkpoint as its job's latest.
 func (s *Server) commitCheckpoint(w *response, r *http.Request) error {
-	var body entropy.CheckpointCommit
+	var body jobs.CheckpointCommit
 	if err := readWorker(w, r, smallBody, &body); err != nil {
 		return err
 	}
 	err := checkHash(body.Manifest.SHA256)
 	if body.Asks() {
-		err = cmp.Or(entropy.ValidateID("job", string(body.JobID)), entropy.ValidateID("assignment", string(body.AssignmentID)))
+		err = cmp.Or(core.ValidateID("job", string(body.JobID)), core.ValidateID("assignment", string(body.AssignmentID)))
 	}
 	if err != nil {
 		return err
@@ -39,11 +41,11 @@ func (s *Server) commitCheckpoint(w *response, r *http.Request) error {
 }
 
 // checkpointPart parses the job, assignment and hash that identify a checkpoint part.
-func checkpointPart(r *http.Request) (u entropy.CheckpointUpload, err error) {
+func checkpointPart(r *http.Request) (u jobs.CheckpointUpload, err error) {
 	q := newQuery(r)
 	job := q.text("job")
 	u.JobID, u.AssignmentID, u.SHA256 = entropy.JobID(job), entropy.AssignmentID(r.PathValue("assignment")), r.PathValue("sha256")
-	return u, cmp.Or(q.err(), entropy.ValidateID("job", job), entropy.ValidateID("assignment", string(u.AssignmentID)), checkHash(u.SHA256))
+	return u, cmp.Or(q.err(), core.ValidateID("job", job), core.ValidateID("assignment", string(u.AssignmentID)), checkHash(u.SHA256))
 }
 
 // putCheckpointPart stores one part. If the part is already stored, it responds without reading the body, so a
@@ -57,7 +59,7 @@ func (s *Server) putCheckpointPart(w *response, r *http.Request) error {
 		return &statusError{status: http.StatusLengthRequired, Err: entropy.Errorf(entropy.CodeInvalid, "the size of the checkpoint part is missing").
 			WithHint("send Content-Length")}
 	}
-	body, err := s.upload(w, r, entropy.MaxCheckpointManifest)
+	body, err := s.upload(w, r, jobs.MaxCheckpointManifest)
 	if err != nil {
 		return err
 	}
@@ -88,7 +90,7 @@ func (s *Server) archiveCheckpoint(w *response, r *http.Request) error {
 	if err := cmp.Or(err, noQuery(r), checkHash(r.PathValue("sha256"))); err != nil {
 		return err
 	}
-	archiver, ok := s.conf.Service.(entropy.CheckpointArchiver)
+	archiver, ok := s.conf.Service.(jobs.CheckpointArchiver)
 	if !ok {
 		return entropy.Errorf(entropy.CodeNotFound, "this service does not offer checkpoints for download")
 	}

@@ -7,20 +7,22 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/workerclient"
 )
 
-func (r *recorder) OfferCheckpoint(_ context.Context, o entropy.CheckpointOffer) error {
+func (r *recorder) OfferCheckpoint(_ context.Context, o jobs.CheckpointOffer) error {
 	r.got = []any{o}
 	return nil
 }
 
-func (r *recorder) PutCheckpointPart(_ context.Context, u entropy.CheckpointUpload, in io.Reader) error {
+func (r *recorder) PutCheckpointPart(_ context.Context, u jobs.CheckpointUpload, in io.Reader) error {
 	b, err := io.ReadAll(in)
 	r.got = []any{u, string(b)}
 	return err
 }
 
-func (r *recorder) CommitCheckpoint(_ context.Context, c entropy.CheckpointCommit) (out entropy.CheckpointReply, err error) {
+func (r *recorder) CommitCheckpoint(_ context.Context, c jobs.CheckpointCommit) (out jobs.CheckpointReply, err error) {
 	r.call(&out, c)
 	return out, nil
 }
@@ -33,16 +35,16 @@ func (r *recorder) OpenCheckpointPart(_ context.Context, id entropy.JobID, a ent
 // proves H-10: every field of every CheckpointService method survives the round trip over HTTP.
 func TestCheckpointServiceCarriesEveryField(t *testing.T) {
 	c := newTrip(t)
-	ws, ctx := c.w.client(entropy.ClientConfig{WorkerKey: c.w.key("w1")}), t.Context()
+	ws, ctx := c.w.dialWorker(workerclient.Config{Key: c.w.key("w1")}), t.Context()
 	c.w.knowWorker("w1")
-	offer := filled[entropy.CheckpointOffer]()
+	offer := filled[jobs.CheckpointOffer]()
 	c.check("OfferCheckpoint", ws.OfferCheckpoint(ctx, offer), nil, nil, offer)
-	part := entropy.CheckpointPart{SHA256: otherSum, Size: int64(len(content))}
-	up := entropy.CheckpointUpload{JobID: "j1", AssignmentID: "a1", CheckpointPart: part}
+	part := jobs.CheckpointPart{SHA256: otherSum, Size: int64(len(content))}
+	up := jobs.CheckpointUpload{JobID: "j1", AssignmentID: "a1", CheckpointPart: part}
 	c.check("PutCheckpointPart", ws.PutCheckpointPart(ctx, up, strings.NewReader(content)), nil, nil, up, content)
-	commit := entropy.CheckpointCommit{JobID: "j1", AssignmentID: "a1", Seq: 1<<64 - 1, Manifest: part, Uploaded: 1 << 40}
+	commit := jobs.CheckpointCommit{JobID: "j1", AssignmentID: "a1", Seq: 1<<64 - 1, Manifest: part, Uploaded: 1 << 40}
 	reply, err := ws.CommitCheckpoint(ctx, commit)
-	c.check("CommitCheckpoint", err, reply, c.answer(new(entropy.CheckpointReply)), commit)
+	c.check("CommitCheckpoint", err, reply, c.answer(new(jobs.CheckpointReply)), commit)
 	r, err := ws.OpenCheckpointPart(ctx, "j1", "a1", otherSum)
 	c.check("OpenCheckpointPart", err, nil, nil, entropy.JobID("j1"), entropy.AssignmentID("a1"), otherSum)
 	wantContent(t, r)

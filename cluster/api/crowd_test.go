@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
@@ -49,9 +50,9 @@ func TestWaitingLeavesRoom(t *testing.T) {
 		}
 	}
 	for i := range 7 { // reach the server-wide limit on waiting clients
-		hold(w.person("p"+string(rune('0'+i)), entropy.RoleOperator, ""))
+		hold(w.person("p"+string(rune('0'+i)), core.RoleOperator, ""))
 	}
-	wait.token = w.person("late", entropy.RoleOperator, "")
+	wait.token = w.person("late", core.RoleOperator, "")
 	w.want(wait, 429, "too many clients")
 	w.want(request{method: "GET", path: "/v1/jobs/a", token: wait.token}, 200)
 	w.want(request{method: "POST", path: "/v1/worker/claim", token: w.knowWorker("w1"), body: `{"incarnation":1,"claim_seq":1,"want":1,"wait":"0s"}`}, 409, "stale")

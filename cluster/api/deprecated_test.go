@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
@@ -26,9 +27,9 @@ func TestConfigEpoch(t *testing.T) {
 	}{{"", 200}, {"2", 200}, {"3", 200}, {"3:99", 200}, {"4", 503}, {"", 503}} {
 		answer, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, w.url+"/v1/jobs", nil)
 		r.Header.Set("Authorization", "Bearer "+w.admin)
-		r.Header.Set(entropy.HeaderEpoch, step.seen)
+		r.Header.Set(service.HeaderEpoch, step.seen)
 		w.server.Handler().ServeHTTP(answer, r)
-		if epoch := answer.Header().Get(entropy.HeaderEpoch); answer.Code != step.status || epoch != "3" {
+		if epoch := answer.Header().Get(service.HeaderEpoch); answer.Code != step.status || epoch != "3" {
 			t.Errorf("having seen %q: status %d and epoch %q, want %d and 3", step.seen, answer.Code, epoch, step.status)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 func (s *Server) needDisk() error {
@@ -39,9 +40,9 @@ func (s *Server) deleteUploads(w *response, r *http.Request) error {
 	return w.result(s.conf.Disk.DeleteUploads(r.Context(), tenant))
 }
 
-// discarder is an [entropy.DiskService] that can also discard the files that workers have not delivered.
+// discarder is an [service.DiskService] that can also discard the files that workers have not delivered.
 type discarder interface {
-	DiscardFiles(ctx context.Context, id entropy.JobID) (entropy.DeletedFiles, error)
+	DiscardFiles(ctx context.Context, id entropy.JobID) (service.DeletedFiles, error)
 }
 
 func (s *Server) deleteFiles(w *response, r *http.Request) error {

@@ -5,10 +5,11 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func (s *Server) editJob(w *response, r *http.Request) error {
-	service, ok := s.conf.Service.(entropy.Editor)
+	service, ok := s.conf.Service.(jobs.Editor)
 	if !ok {
 		return entropy.Errorf(entropy.CodeNotFound, "this server cannot edit jobs")
 	}

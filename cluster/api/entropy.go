@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 var errNoAnalyzer = entropy.Errorf(entropy.CodeNotFound, "anomaly detection is disabled on this control plane").WithHint("start it without --no-analyzer")
@@ -44,7 +45,7 @@ func (s *Server) listDeviations(w *response, r *http.Request) error {
 		return err
 	}
 	w.markLimit(len(list), f.Limit, 50)
-	return answer(w, http.StatusOK, entropy.DeviationList{Deviations: list})
+	return answer(w, http.StatusOK, analysis.DeviationList{Deviations: list})
 }
 
 func (s *Server) adoptSeries(w *response, r *http.Request) error {
@@ -64,8 +65,8 @@ func (s *Server) adoptSeries(w *response, r *http.Request) error {
 }
 
 // muting returns the service that mutes alarms, or an error if there is none.
-func (s *Server) muting() (entropy.MuteService, error) {
-	if m, ok := s.conf.Entropy.(entropy.MuteService); ok {
+func (s *Server) muting() (analysis.MuteService, error) {
+	if m, ok := s.conf.Entropy.(analysis.MuteService); ok {
 		return m, nil
 	}
 	return nil, errNoAnalyzer
@@ -80,11 +81,11 @@ func (s *Server) listMutes(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, entropy.EntropyMuteList{Mutes: all})
+	return answer(w, http.StatusOK, analysis.EntropyMuteList{Mutes: all})
 }
 
 func (s *Server) mute(w *response, r *http.Request) error {
-	var want entropy.EntropyMute
+	var want analysis.EntropyMute
 	m, err := s.muting()
 	if err := cmp.Or(noQuery(r), err, readJSON(w, r, smallBody, &want)); err != nil {
 		return err
@@ -122,7 +123,7 @@ func (s *Server) getEntropySeries(w *response, r *http.Request) error {
 	}
 	series, err := a.EntropySeries(r.Context(), r.PathValue("entity"), r.PathValue("step"))
 	if optional && entropy.ErrorCode(err) == entropy.CodeNotFound {
-		series, err = entropy.EntropySeries{}, nil
+		series, err = analysis.EntropySeries{}, nil
 	}
 	if t, ok := a.(timelines); ok && timeline && err == nil {
 		series.Timeline, err = t.Timeline(r.Context(), r.PathValue("entity"), r.PathValue("step"), deviation)
@@ -136,7 +137,7 @@ func (s *Server) getEntropySeries(w *response, r *http.Request) error {
 func (s *Server) getEntropyEffect(w *response, r *http.Request) error {
 	a, err := s.analyzer()
 	q := newQuery(r)
-	e := entropy.EffectQuery{At: q.timestamp("at"), Kinds: q.all("kind"), Before: q.span("before"), After: q.span("after")}
+	e := analysis.EffectQuery{At: q.timestamp("at"), Kinds: q.all("kind"), Before: q.span("before"), After: q.span("after")}
 	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
@@ -146,14 +147,14 @@ func (s *Server) getEntropyEffect(w *response, r *http.Request) error {
 func (s *Server) getEntropyGraph(w *response, r *http.Request) error {
 	a, err := s.analyzer()
 	q := newQuery(r)
-	nodes, edges := q.number("nodes", 2, entropy.MaxGraphNodes), q.number("edges", 1, entropy.MaxGraphEdges)
+	nodes, edges := q.number("nodes", 2, analysis.MaxGraphNodes), q.number("edges", 1, analysis.MaxGraphEdges)
 	optional := q.flag("optional")
 	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
 	g, err := a.EntropyGraph(r.Context(), r.PathValue("kind"), int(nodes), int(edges))
 	if optional && entropy.ErrorCode(err) == entropy.CodeNotFound {
-		g, err = entropy.EntropyGraph{}, nil
+		g, err = analysis.EntropyGraph{}, nil
 	}
 	if err != nil {
 		return err
@@ -164,7 +165,7 @@ func (s *Server) getEntropyGraph(w *response, r *http.Request) error {
 func (s *Server) getEntropyCases(w *response, r *http.Request) error {
 	a, err := s.analyzer()
 	q := newQuery(r)
-	variants := q.number("variants", 1, entropy.MaxVariants)
+	variants := q.number("variants", 1, analysis.MaxVariants)
 	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
@@ -182,8 +183,8 @@ func (s *Server) listEntropyDue(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	w.markLimit(len(due), 0, entropy.MaxDue)
-	return answer(w, http.StatusOK, entropy.EntropyDueList{Due: due})
+	w.markLimit(len(due), 0, analysis.MaxDue)
+	return answer(w, http.StatusOK, analysis.EntropyDueList{Due: due})
 }
 
 // span returns a duration parameter, or 0 if it is absent.
@@ -192,7 +193,7 @@ func (q *query) span(key string) time.Duration {
 	if s == "" {
 		return 0
 	}
-	d, err := entropy.ParseDuration(s)
+	d, err := core.ParseDuration(s)
 	if err != nil {
 		q.bad("%s is %.40q; it must be a duration such as 1h30m", key, s)
 	}

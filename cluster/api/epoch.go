@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // Journal provides the server with journal positions.
@@ -31,20 +33,20 @@ var errSuperseded = entropy.Errorf(entropy.CodeUnavailable, "another control pla
 // checkEpoch checks an authenticated request for evidence that another control plane has taken over: a position
 // that is not in this journal. Only workers and administrators are trusted to stop the server this way. Other
 // callers just get an error.
-func (s *Server) checkEpoch(r *http.Request, p entropy.Principal) error {
-	text := r.Header.Get(entropy.HeaderEpoch)
+func (s *Server) checkEpoch(r *http.Request, p core.Principal) error {
+	text := r.Header.Get(service.HeaderEpoch)
 	if text == "" || s.conf.Journal == nil {
 		return nil
 	}
 	theirs, err := parseSeen(text)
 	if err != nil {
-		return entropy.Errorf(entropy.CodeInvalid, "invalid %s header %.40q", entropy.HeaderEpoch, text).
+		return entropy.Errorf(entropy.CodeInvalid, "invalid %s header %.40q", service.HeaderEpoch, text).
 			WithHint("send an epoch or a position (EPOCH:SEQ), or omit the header")
 	}
 	if s.covers(theirs) {
 		return nil
 	}
-	if p.Role != entropy.RoleWorker && p.Role != entropy.RoleAdmin && p.Level != entropy.RoleAdmin {
+	if p.Role != core.RoleWorker && p.Role != core.RoleAdmin && p.Level != core.RoleAdmin {
 		s.conf.Logger.Warn("a client has seen a journal position that this control plane does not have", "caller", p.Name, "position", text)
 		return errSuperseded
 	}
@@ -71,7 +73,7 @@ func (s *Server) fence(w *response, r *http.Request) error {
 // covers reports whether pos is in this journal, or predates the journal's last restore or promotion. Either way, pos
 // is no sign that another control plane has taken over.
 func (s *Server) covers(pos entropy.Position) bool {
-	return s.conf.Journal.Contains(pos) || entropy.Generation(pos.Epoch) < entropy.Generation(s.conf.Journal.Position().Epoch)
+	return s.conf.Journal.Contains(pos) || core.Generation(pos.Epoch) < core.Generation(s.conf.Journal.Position().Epoch)
 }
 
 // yieldTo marks this control plane as superseded, and returns the error to send.
@@ -85,7 +87,7 @@ func (s *Server) yieldTo(theirs entropy.Position) error {
 // parseSeen parses EPOCH or EPOCH:SEQ.
 func parseSeen(text string) (entropy.Position, error) {
 	if strings.Contains(text, ":") {
-		return entropy.ParsePosition(text)
+		return core.ParsePosition(text)
 	}
 	epoch, err := strconv.ParseUint(text, 10, 64)
 	return entropy.Position{Epoch: epoch}, err

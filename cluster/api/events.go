@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 const (
@@ -25,14 +27,14 @@ func (s *Server) events(w *response, r *http.Request) error {
 		f.Entity, err = s.scheduleEntity(r.Context(), f.Entity)
 	}
 	if err == nil && f.Entity == "" && callingJob(r.Context()) != nil {
-		err = refused(entropy.PrincipalFrom(r.Context()), "read all events")
+		err = refused(core.PrincipalFrom(r.Context()), "read all events")
 	}
-	if err == nil && f.Entity != "" && entropy.PrincipalFrom(r.Context()).Within() != "" {
+	if err == nil && f.Entity != "" && core.PrincipalFrom(r.Context()).Within() != "" {
 		err = s.ownEntity(r.Context(), f.Entity)
 	}
-	if err == nil && entropy.PrincipalFrom(r.Context()).Role == entropy.RoleProducer {
+	if err == nil && core.PrincipalFrom(r.Context()).Role == core.RoleProducer {
 		kind, id := entropy.SplitEntity(f.Entity)
-		if kind != entropy.KindAction {
+		if kind != actions.KindAction {
 			return errRole
 		}
 		err = s.mayFollow(r.Context(), entropy.ActionID(id))
@@ -72,7 +74,7 @@ func eventFilter(r *http.Request) (entropy.EventFilter, error) {
 	if after == "" {
 		return f, nil
 	}
-	pos, err := entropy.ParsePosition(after)
+	pos, err := core.ParsePosition(after)
 	f.After = pos
 	return f, err
 }

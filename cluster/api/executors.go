@@ -3,14 +3,14 @@ package api
 import (
 	"net/http"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 func (s *Server) listExecutors(w *response, r *http.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
 	}
-	list := entropy.ExecutorList{Executors: []entropy.ExecutorInfo{}}
+	list := actions.ExecutorList{Executors: []actions.ExecutorInfo{}}
 	if s.conf.Executors != nil {
 		all, err := s.conf.Executors(r.Context())
 		if err != nil {
@@ -25,7 +25,7 @@ func (s *Server) listCommands(w *response, r *http.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
 	}
-	list := entropy.CommandList{Commands: []entropy.CommandInfo{}}
+	list := actions.CommandList{Commands: []actions.CommandInfo{}}
 	if s.conf.Commands != nil {
 		all, err := s.conf.Commands(r.Context())
 		if err != nil {

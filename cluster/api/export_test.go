@@ -3,7 +3,7 @@ package api
 import (
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/internal/guesses"
 	"github.com/entropy-fabric/entropy/internal/format/strictjson"
 )
@@ -13,7 +13,7 @@ type Route struct {
 	Method, Pattern string
 	Public          bool
 	Metrics         bool
-	Admits          func(entropy.Principal) bool
+	Admits          func(core.Principal) bool
 }
 
 // Routes returns the route table.

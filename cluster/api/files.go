@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/compression"
 )
 
@@ -33,7 +35,7 @@ func (s *Server) listArtifacts(w *response, r *http.Request) error {
 	if err := cmp.Or(j.CheckFiles(), err); err != nil {
 		return err
 	}
-	list := entropy.ArtifactList{Artifacts: artifacts}
+	list := service.ArtifactList{Artifacts: artifacts}
 	if list.Artifacts == nil {
 		list.Artifacts = []entropy.Artifact{}
 	}
@@ -62,10 +64,10 @@ func (s *Server) archiveArtifacts(w *response, r *http.Request) error {
 func (s *Server) stageArtifacts(w *response, r *http.Request) error {
 	q := newQuery(r)
 	job, a := entropy.JobID(q.text("job")), entropy.AssignmentID(r.PathValue("assignment"))
-	if err := cmp.Or(q.err(), entropy.ValidateID("job", string(job)), entropy.ValidateID("assignment", string(a))); err != nil {
+	if err := cmp.Or(q.err(), core.ValidateID("job", string(job)), core.ValidateID("assignment", string(a))); err != nil {
 		return err
 	}
-	body, err := s.upload(w, r, entropy.MaxRequest)
+	body, err := s.upload(w, r, service.MaxRequest)
 	if err != nil {
 		return err
 	}
@@ -76,7 +78,7 @@ func (s *Server) stageArtifacts(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, entropy.BlobList{SHA256: append([]string{}, missing...)})
+	return answer(w, http.StatusOK, service.BlobList{SHA256: append([]string{}, missing...)})
 }
 
 // getArtifact sends one artifact.
@@ -218,7 +220,7 @@ func (s *Server) putBlob(w *response, r *http.Request) error {
 }
 
 func (s *Server) missingBlobs(w *response, r *http.Request) error {
-	var body entropy.BlobList
+	var body service.BlobList
 	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}
@@ -237,7 +239,7 @@ func (s *Server) missingBlobs(w *response, r *http.Request) error {
 	if missing == nil {
 		missing = []string{}
 	}
-	return answer(w, http.StatusOK, entropy.BlobList{SHA256: missing})
+	return answer(w, http.StatusOK, service.BlobList{SHA256: missing})
 }
 
 // copyOut streams content of unknown size as the response body.

@@ -6,7 +6,9 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 )
 
@@ -21,20 +23,20 @@ func (s *Server) listWorkers(w *response, r *http.Request) error {
 	if workers == nil {
 		workers = []entropy.WorkerInfo{}
 	}
-	return answer(w, http.StatusOK, entropy.WorkerList{Workers: workers})
+	return answer(w, http.StatusOK, service.WorkerList{Workers: workers})
 }
 
 func (s *Server) setWorker(w *response, r *http.Request) error {
 	name, mode := r.PathValue("name"), entropy.WorkerMode(r.PathValue("mode"))
-	if err := entropy.ValidateID("worker name", name); err != nil {
+	if err := core.ValidateID("worker name", name); err != nil {
 		return err
 	}
-	modes := []entropy.WorkerMode{entropy.WorkerDrain, entropy.WorkerResume, entropy.WorkerQuarantine, entropy.WorkerEvacuate, evacuation.End, jobs.WorkerForget}
+	modes := []entropy.WorkerMode{jobs.WorkerDrain, jobs.WorkerResume, jobs.WorkerQuarantine, jobs.WorkerEvacuate, evacuation.End, jobs.WorkerForget}
 	if !slices.Contains(modes, mode) {
 		return entropy.Errorf(entropy.CodeNotFound, "unknown worker mode %.40q", string(mode)).
 			WithHint("use drain, evacuate, end-evacuation, resume, quarantine or forget")
 	}
-	var req entropy.WorkerRequest
+	var req service.WorkerRequest
 	if err := cmp.Or(noQuery(r), readOptionalJSON(w, r, smallBody, &req)); err != nil {
 		return err
 	}

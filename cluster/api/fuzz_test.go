@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/api"
 )
 
@@ -20,7 +22,7 @@ func FuzzDecode(f *testing.F) {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var strict, loose entropy.CompleteRequest
+		var strict, loose jobs.CompleteRequest
 		err := api.DecodeJSON(b, &strict)
 		if err != nil {
 			if e := entropy.AsError(err); e.Code != entropy.CodeInvalid || e.Hint == "" {
@@ -47,9 +49,9 @@ func FuzzDecode(f *testing.F) {
 // proves I-3: the strict decoder supports every request type and accepts the type's own JSON encoding.
 func TestEveryRequestTypePasses(t *testing.T) {
 	for _, v := range []any{
-		new(entropy.SubmitBatch), new(entropy.Submission), new(entropy.WaitRequest), new(entropy.BlobList), new(entropy.Operation), new(entropy.Registration),
-		new(entropy.ClaimRequest), new(entropy.AckRequest), new(entropy.RefuseRequest), new(entropy.Heartbeat), new(entropy.DirectivesRequest),
-		new(entropy.CompleteRequest), new(entropy.LeaveRequest),
+		new(service.SubmitBatch), new(entropy.Submission), new(service.WaitRequest), new(service.BlobList), new(entropy.Operation), new(jobs.Registration),
+		new(jobs.ClaimRequest), new(jobs.AckRequest), new(jobs.RefuseRequest), new(jobs.Heartbeat), new(jobs.DirectivesRequest),
+		new(jobs.CompleteRequest), new(jobs.LeaveRequest),
 	} {
 		(&filler{n: 5}).fill(v)
 		b, err := json.Marshal(v)

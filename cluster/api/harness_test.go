@@ -13,9 +13,13 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/entropytest"
+	"github.com/entropy-fabric/entropy/internal/workerclient"
 )
 
 // world is a server on loopback with one admin token, one join token and a key
@@ -26,7 +30,7 @@ type world struct {
 	server      *api.Server
 	auth        *identity.Authenticator
 	admin, join string
-	adminToken  entropy.Token
+	adminToken  auth.Token
 	stop        func() error // ends Serve and returns its error
 	log         *logBuffer
 
@@ -53,13 +57,13 @@ func (l *logBuffer) String() string {
 	return l.b.String()
 }
 
-func newWorld(t testing.TB, service entropy.Service, worker entropy.WorkerService, change func(*api.Config)) *world {
+func newWorld(t testing.TB, service entropy.Service, worker service.WorkerService, change func(*api.Config)) *world {
 	t.Helper()
 	w := &world{t: t, auth: identity.NewAuthenticator(identity.Config{}), keys: map[entropy.WorkerID]string{}, signers: map[entropy.WorkerID]ed25519.PrivateKey{}, log: &logBuffer{}}
-	var joinToken entropy.Token
-	w.admin, w.adminToken = newToken(t, entropy.RoleAdmin)
-	w.join, joinToken = newToken(t, entropy.RoleJoin)
-	w.auth.Set([]entropy.Token{w.adminToken, joinToken})
+	var joinToken auth.Token
+	w.admin, w.adminToken = newToken(t, core.RoleAdmin)
+	w.join, joinToken = newToken(t, core.RoleJoin)
+	w.auth.Set([]auth.Token{w.adminToken, joinToken})
 	conf := api.Config{Service: service, Worker: worker, Auth: w.auth, Logger: slog.New(slog.NewTextHandler(w.log, &slog.HandlerOptions{Level: slog.LevelInfo}))}
 	if change != nil {
 		change(&conf)
@@ -81,7 +85,7 @@ func newWorld(t testing.TB, service entropy.Service, worker entropy.WorkerServic
 	return w
 }
 
-func newToken(t testing.TB, role entropy.Role) (string, entropy.Token) {
+func newToken(t testing.TB, role core.Role) (string, auth.Token) {
 	t.Helper()
 	secret, tok, err := identity.New(role)
 	if err != nil {
@@ -91,9 +95,9 @@ func newToken(t testing.TB, role entropy.Role) (string, entropy.Token) {
 }
 
 // person adds a person and returns their token.
-func (w *world) person(name string, level entropy.Role, tenant string) string {
+func (w *world) person(name string, level core.Role, tenant string) string {
 	w.t.Helper()
-	secret, t := newToken(w.t, entropy.RolePerson)
+	secret, t := newToken(w.t, core.RolePerson)
 	t.Name, t.Level, t.Tenant = name, level, tenant
 	w.auth.Add(t)
 	return secret
@@ -124,17 +128,28 @@ func (w *world) client(conf entropy.ClientConfig) *entropy.Client {
 	return c
 }
 
+func (w *world) dialWorker(conf workerclient.Config) *workerclient.Client {
+	w.t.Helper()
+	conf.Server = w.url
+	c, err := workerclient.New(conf)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.t.Cleanup(c.CloseIdle)
+	return c
+}
+
 func (w *world) adminClient() *entropy.Client {
 	return w.client(entropy.ClientConfig{Token: w.admin})
 }
 
-func (w *world) workerClient(name entropy.WorkerID) *entropy.Client {
-	return w.client(entropy.ClientConfig{Token: w.join, WorkerKey: w.key(name)})
+func (w *world) workerClient(name entropy.WorkerID) *workerclient.Client {
+	return w.dialWorker(workerclient.Config{ClientConfig: entropy.ClientConfig{Token: w.join}, Key: w.key(name)})
 }
 
 // signedClient is a workerClient that signs its calls.
-func (w *world) signedClient(name entropy.WorkerID) *entropy.Client {
-	return w.client(entropy.ClientConfig{Token: w.join, WorkerKey: w.key(name), SigningKey: w.signer(name)})
+func (w *world) signedClient(name entropy.WorkerID) *workerclient.Client {
+	return w.dialWorker(workerclient.Config{ClientConfig: entropy.ClientConfig{Token: w.join}, Key: w.key(name), SigningKey: w.signer(name)})
 }
 
 // signer returns a worker's signing key, which it creates on first use.
@@ -150,7 +165,7 @@ func (w *world) signer(name entropy.WorkerID) ed25519.PrivateKey {
 func (w *world) fabric() entropytest.Fabric {
 	return entropytest.Fabric{
 		Service: w.adminClient(),
-		Worker:  func(name entropy.WorkerID) entropy.WorkerService { return w.signedClient(name) },
+		Worker:  func(name entropy.WorkerID) service.WorkerService { return w.signedClient(name) },
 		KeyHash: func(name entropy.WorkerID) string { return identity.Hash(w.key(name)) },
 	}
 }

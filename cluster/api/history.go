@@ -5,14 +5,16 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func (s *Server) getHistory(w *response, r *http.Request) error {
 	q := newQuery(r)
 	since := 12 * time.Hour
 	if text := q.text("since"); text != "" {
-		d, err := entropy.ParseDuration(text)
-		if err != nil || d <= 0 || d > entropy.MaxHistory {
+		d, err := core.ParseDuration(text)
+		if err != nil || d <= 0 || d > jobs.MaxHistory {
 			q.bad(`since is %.40q; it must be a duration of at most 24h, such as "12h"`, text)
 		}
 		since = d
@@ -38,7 +40,7 @@ func (s *Server) getWaiting(w *response, r *http.Request) error {
 		return err
 	}
 	if list == nil {
-		list = []entropy.Waiting{}
+		list = []jobs.Waiting{}
 	}
-	return answer(w, http.StatusOK, entropy.WaitingList{Waiting: list})
+	return answer(w, http.StatusOK, jobs.WaitingList{Waiting: list})
 }

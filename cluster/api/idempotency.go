@@ -10,7 +10,9 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 const (
@@ -40,7 +42,7 @@ func keySetter(body any) func(key string) error {
 	switch b := body.(type) {
 	case *jobs.NamedMessage:
 		return textSetter("key", &b.Key)
-	case *entropy.Outgoing:
+	case *jobs.Outgoing:
 		return textSetter("key", &b.Key)
 	case *submitBody:
 		return b.setKey
@@ -48,7 +50,7 @@ func keySetter(body any) func(key string) error {
 		return b.setKey
 	case *entropy.Operation:
 		return operationSetter(&b.ID)
-	case *entropy.WorkerRequest:
+	case *service.WorkerRequest:
 		return operationSetter(&b.ID)
 	case *priorityBody:
 		return operationSetter(&b.ID)
@@ -95,7 +97,7 @@ func textSetter(name string, field *string) func(string) error {
 func operationSetter(id *string) func(string) error {
 	return func(key string) error {
 		err := textSetter("operation_id", id)(key)
-		if err == nil && entropy.ValidateID("operation_id", key) != nil {
+		if err == nil && core.ValidateID("operation_id", key) != nil {
 			*id = hashedKey(key)
 		}
 		return err

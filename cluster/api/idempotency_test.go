@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/entropytest"
@@ -17,7 +16,7 @@ func keyedBody(op operation) string {
 	switch body := op.body.(type) {
 	case nil, string:
 		return ""
-	case entropy.Outgoing, jobs.NamedMessage:
+	case jobs.Outgoing, jobs.NamedMessage:
 		return `{"key":"other"}`
 	case oneOf:
 		return keyedBody(operation{body: body[0]})

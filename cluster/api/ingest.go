@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 	"github.com/entropy-fabric/entropy/internal/format/strictjson"
 )
@@ -29,7 +30,7 @@ func (s *Server) ingest() (entropy.IngestService, error) {
 const maxIngestBody = 4 << 20
 
 func (s *Server) postIngest(w *response, r *http.Request) error {
-	var body entropy.IngestRequest
+	var body analysis.IngestRequest
 	in, err := s.ingest()
 	if err := cmp.Or(noQuery(r), err, readJSON(w, r, maxIngestBody, &body)); err != nil {
 		return err
@@ -38,13 +39,13 @@ func (s *Server) postIngest(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, entropy.IngestReply{Results: results})
+	return answer(w, http.StatusOK, analysis.IngestReply{Results: results})
 }
 
 // skimIngest is a fast path for decodeJSON that does not pass the items through encoding/json. If it cannot
 // handle the text, it leaves r unchanged and returns false, and the caller must use decodeJSON.
-func skimIngest(text []byte, r *entropy.IngestRequest) bool {
-	var read entropy.IngestRequest
+func skimIngest(text []byte, r *analysis.IngestRequest) bool {
+	var read analysis.IngestRequest
 	items := []json.RawMessage{}
 	rest := []byte{'{'} // the request without its items
 	found := false
@@ -104,7 +105,7 @@ func (s *Server) listDeadItems(w *response, r *http.Request) error {
 		return err
 	}
 	w.markLimit(len(letters), limit, 100)
-	return answer(w, http.StatusOK, entropy.DeadItemList{DeadItems: letters})
+	return answer(w, http.StatusOK, analysis.DeadItemList{DeadItems: letters})
 }
 
 // deadItem returns the dead letter ID from the request path.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // If skimIngest accepts an input, decodeJSON also accepts it and decodes the same value.
@@ -18,7 +18,7 @@ func TestSkimIngest(t *testing.T) {
 		}
 	}
 	for i, text := range texts {
-		var got, want entropy.IngestRequest
+		var got, want analysis.IngestRequest
 		if !skimIngest(text, &got) && i > 0 {
 			continue
 		}

@@ -17,6 +17,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/entropytest"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
@@ -164,7 +167,7 @@ func (spaces) Read(p []byte) (int, error) {
 func TestNoRoute(t *testing.T) {
 	w, _ := memoryWorld(t)
 	resp, _ := w.want(request{method: "GET", path: "/v2/jobs"}, 404, `"code":"not_found"`, "openapi")
-	if resp.Header.Get("Content-Type") != "application/problem+json" || resp.Header.Get(entropy.HeaderAPI) == "" {
+	if resp.Header.Get("Content-Type") != "application/problem+json" || resp.Header.Get(service.HeaderAPI) == "" {
 		t.Errorf("headers %v", resp.Header)
 	}
 	for path, allow := range map[string]string{"/v1/jobs": "GET, HEAD, POST", "/v1/jobs/x/cancel": "POST", "/v1/blobs/" + strings.Repeat("a", 64): "HEAD, PUT"} {
@@ -232,8 +235,8 @@ func TestBadWorkerCalls(t *testing.T) {
 	post("claim", `{"incarnation":1,"claim_seq":1,"want":1001}`, 400, "want")
 	post("claim", `{"incarnation":1,"claim_seq":1,"want":-1}`, 400, "want")
 	post("complete", `{"incarnation":1,"items":[]}`, 400, "items")
-	post("complete", `{"incarnation":1,"items":[{"job_id":"a","result":"`+strings.Repeat("x", entropy.MaxResult)+`"}]}`, 413, "items[0].result")
-	post("complete", `{"incarnation":1,"items":[{"job_id":"a","result":"`+strings.Repeat("x", entropy.MaxRequest)+`"}]}`, 413, "larger than")
+	post("complete", `{"incarnation":1,"items":[{"job_id":"a","result":"`+strings.Repeat("x", jobs.MaxResult)+`"}]}`, 413, "items[0].result")
+	post("complete", `{"incarnation":1,"items":[{"job_id":"a","result":"`+strings.Repeat("x", service.MaxRequest)+`"}]}`, 413, "larger than")
 	sum := strings.Repeat("ab", 32)
 	put := func(path, body string, status int, says string) {
 		t.Helper()
@@ -248,22 +251,22 @@ func TestBadWorkerCalls(t *testing.T) {
 	put("/v1/worker/artifacts/a1/"+sum+"?job=a&size=3", "abc", 404, "no assignment a1")
 	put("/v1/worker/logs/a1/stdin?job=a", "abc", 400, "stdin")
 	put("/v1/worker/logs/a1/stdout?job=a&offset=-1", "abc", 400, "offset")
-	put("/v1/worker/logs/a1/stdout?job=a", strings.Repeat("x", entropy.MaxLogPiece+1), 413, "larger than")
+	put("/v1/worker/logs/a1/stdout?job=a", strings.Repeat("x", service.MaxLogPiece+1), 413, "larger than")
 }
 
 // proves W-7: artifact downloads support range requests, and browsers never render them as pages.
 func TestArtifactDownload(t *testing.T) {
 	w, m := memoryWorld(t)
-	node := entropy.AsWorker(m, entropytest.Principal("w1"))
+	node := service.AsWorker(m, entropytest.Principal("w1"))
 	submitOne(t, m, "a")
 	a := startJob(t, node)
 	content := []byte("<script>alert(1)</script>")
 	const name = `dir/we"ird ü.html`
 	art := entropy.Artifact{Name: name, SHA256: sha(content), Size: int64(len(content))}
-	if _, err := node.StageArtifact(t.Context(), entropy.ArtifactUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, SHA256: art.SHA256, Size: art.Size}, bytes.NewReader(content)); err != nil {
+	if _, err := node.StageArtifact(t.Context(), jobs.ArtifactUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, SHA256: art.SHA256, Size: art.Size}, bytes.NewReader(content)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := node.Complete(t.Context(), entropy.CompleteRequest{Incarnation: 1, Items: []entropy.Completion{{JobID: a.JobID, AssignmentID: a.AssignmentID, Outcome: entropy.OutcomeSucceeded, Artifacts: []entropy.Artifact{art}}}}); err != nil {
+	if _, err := node.Complete(t.Context(), jobs.CompleteRequest{Incarnation: 1, Items: []jobs.Completion{{JobID: a.JobID, AssignmentID: a.AssignmentID, Outcome: jobs.OutcomeSucceeded, Artifacts: []entropy.Artifact{art}}}}); err != nil {
 		t.Fatal(err)
 	}
 	get := request{method: "GET", path: "/v1/jobs/a/artifacts/dir/we%22ird%20%C3%BC.html", token: w.admin}
@@ -340,7 +343,7 @@ func TestStalledUpload(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	var p entropy.Problem
+	var p core.Problem
 	if err := json.NewDecoder(resp.Body).Decode(&p); err != nil || resp.StatusCode != http.StatusRequestTimeout || p.Code != entropy.CodeUnavailable {
 		t.Errorf("status %d and code %q, want 408 and one after which a worker sends its file again: %v", resp.StatusCode, p.Code, err)
 	}

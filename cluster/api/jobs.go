@@ -10,6 +10,9 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/jobref"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
@@ -62,7 +65,7 @@ func (s *Server) submit(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, entropy.SubmitResults{Results: results})
+	return answer(w, http.StatusOK, service.SubmitResults{Results: results})
 }
 
 type submitFunc func(context.Context, []entropy.Submission) ([]entropy.SubmitResult, error)
@@ -107,7 +110,7 @@ func (q *query) jobFilter() entropy.JobFilter {
 	}
 	for _, v := range q.all("label") {
 		key, value, ok := strings.Cut(v, "=")
-		if _, again := f.Labels[key]; !ok || key == "" || again || len(f.Labels) >= entropy.MaxLabels {
+		if _, again := f.Labels[key]; !ok || key == "" || again || len(f.Labels) >= jobs.MaxLabels {
 			q.bad("label %.80q is not key=value, is given twice or is one too many", v)
 			break
 		}
@@ -167,7 +170,7 @@ func (s *Server) visibleJobs(ctx context.Context, f entropy.JobFilter, order str
 // jobID returns the job ID from the request path.
 func jobID(r *http.Request) (entropy.JobID, error) {
 	id := r.PathValue("id")
-	return entropy.JobID(id), entropy.ValidateID("job ID", id)
+	return entropy.JobID(id), core.ValidateID("job ID", id)
 }
 
 func (s *Server) getJob(w *response, r *http.Request) error {
@@ -191,11 +194,11 @@ func operation(w *response, r *http.Request) (op entropy.Operation, err error) {
 }
 
 func checkOperation(op entropy.Operation) error {
-	if len(op.Reason) > entropy.MaxMessage {
-		return entropy.Errorf(entropy.CodeInvalid, "reason is longer than %d bytes", entropy.MaxMessage)
+	if len(op.Reason) > jobs.MaxMessage {
+		return entropy.Errorf(entropy.CodeInvalid, "reason is longer than %d bytes", jobs.MaxMessage)
 	}
 	if op.ID != "" {
-		return entropy.ValidateID("operation_id", op.ID)
+		return core.ValidateID("operation_id", op.ID)
 	}
 	return nil
 }
@@ -263,7 +266,7 @@ func (s *Server) waitJob(w *response, r *http.Request) error {
 
 // waitJobs waits until all (or any) of the jobs end or the timeout passes, and responds with those that ended.
 func (s *Server) waitJobs(w *response, r *http.Request) error {
-	var body entropy.WaitRequest
+	var body service.WaitRequest
 	q := newQuery(r)
 	retries := q.flag("retries")
 	if err := cmp.Or(q.err(), readJSON(w, r, batchBody, &body)); err != nil {
@@ -285,14 +288,14 @@ func (s *Server) waitJobs(w *response, r *http.Request) error {
 	if body.Any {
 		wait = s.conf.Service.WaitAny
 	}
-	done, err := wait(r.Context(), body.IDs, min(body.Timeout.D(), entropy.MaxWait))
+	done, err := wait(r.Context(), body.IDs, min(body.Timeout.D(), service.MaxWait))
 	if err != nil {
 		return err
 	}
 	if done == nil {
 		done = []*entropy.Job{}
 	}
-	return answer(w, http.StatusOK, entropy.JobList{Jobs: s.shownAll(r.Context(), done)})
+	return answer(w, http.StatusOK, service.JobList{Jobs: s.shownAll(r.Context(), done)})
 }
 
 // checkBatch refuses an empty batch and one that is too large.

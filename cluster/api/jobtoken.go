@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -21,12 +23,12 @@ func callingJob(ctx context.Context) *entropy.Job {
 
 // withCaller adds the caller's identity to ctx. It rejects a job token if the attempt does not hold the job's
 // lease, or if the job's owner has lost access.
-func (s *Server) withCaller(ctx context.Context, p entropy.Principal) (context.Context, error) {
-	if p.Role != entropy.RoleJob {
-		return entropy.WithPrincipal(ctx, p), nil
+func (s *Server) withCaller(ctx context.Context, p core.Principal) (context.Context, error) {
+	if p.Role != core.RoleJob {
+		return core.WithPrincipal(ctx, p), nil
 	}
 	// The control plane has a caller's own job in memory.
-	j, err := s.conf.Service.Job(entropy.WithPrincipal(ctx, p), entropy.JobID(p.Name))
+	j, err := s.conf.Service.Job(core.WithPrincipal(ctx, p), entropy.JobID(p.Name))
 	if entropy.ErrorCode(err) == entropy.CodeNotFound { // the job was pruned
 		j, err = &entropy.Job{ID: entropy.JobID(p.Name)}, nil
 	}
@@ -45,7 +47,7 @@ func (s *Server) withCaller(ctx context.Context, p entropy.Principal) (context.C
 		return ctx, err
 	}
 	p.Tenant = j.TenantName()
-	return context.WithValue(entropy.WithPrincipal(ctx, p), callingJobKey{}, j), j.CheckAttempt(entropy.AssignmentID(p.Token))
+	return context.WithValue(core.WithPrincipal(ctx, p), callingJobKey{}, j), j.CheckAttempt(entropy.AssignmentID(p.Token))
 }
 
 // inReach checks a request that a job makes with its own token. It returns a not-found error unless the job with the
@@ -89,7 +91,7 @@ func (s *Server) isPeer(ctx context.Context, caller, j *entropy.Job) bool {
 	}
 	owner, _ := s.conf.Auth.User(caller.Principal)
 	own, _ := rights.Owns(ctx, s.conf.Service, owner, j) // j may belong to an earlier user of the same name
-	return own || owner.Role != entropy.RolePerson
+	return own || owner.Role != core.RolePerson
 }
 
 // ownTree expands short IDs in f.Parent and f.Ancestor. If the caller is a job, it also restricts f to that job's descendants.
@@ -112,7 +114,7 @@ func (s *Server) ownTree(ctx context.Context, f *entropy.JobFilter) error {
 // notArrays rejects an array as a parent or an ancestor. Children belong to the array's members, so the filter
 // would silently match nothing.
 func (s *Server) notArrays(ctx context.Context, ids []entropy.JobID) error {
-	caller, tenant := callingJob(ctx), entropy.PrincipalFrom(ctx).Within()
+	caller, tenant := callingJob(ctx), core.PrincipalFrom(ctx).Within()
 	for _, id := range ids {
 		if id == "" {
 			continue
@@ -140,7 +142,7 @@ func (s *Server) ownBulk(ctx context.Context, r *entropy.BulkRequest) error {
 	caller := callingJob(ctx)
 	switch {
 	case caller != nil && r.Verb == entropy.VerbRetry:
-		return refused(entropy.PrincipalFrom(ctx), "retry jobs")
+		return refused(core.PrincipalFrom(ctx), "retry jobs")
 	case caller != nil && slices.Contains(r.IDs, caller.ID):
 		return s.inReach(ctx, caller.ID, descendants)
 	case len(r.IDs) > 0:
@@ -149,12 +151,12 @@ func (s *Server) ownBulk(ctx context.Context, r *entropy.BulkRequest) error {
 	return s.ownTree(ctx, &r.Filter)
 }
 
-// withSpawner reads the [entropy.HeaderParent] header, which names the job and attempt that are submitting child jobs,
+// withSpawner reads the [jobs.HeaderParent] header, which names the job and attempt that are submitting child jobs,
 // and adds them to the request's context. The service verifies them.
 func withSpawner(r *http.Request) *http.Request {
-	job, assignment, ok := strings.Cut(r.Header.Get(entropy.HeaderParent), "/")
-	if !ok || entropy.ValidateID("job", job) != nil {
+	job, assignment, ok := strings.Cut(r.Header.Get(jobs.HeaderParent), "/")
+	if !ok || core.ValidateID("job", job) != nil {
 		return r
 	}
-	return r.WithContext(entropy.WithSpawner(r.Context(), entropy.Spawner{JobID: entropy.JobID(job), AssignmentID: entropy.AssignmentID(assignment)}))
+	return r.WithContext(jobs.WithSpawner(r.Context(), jobs.Spawner{JobID: entropy.JobID(job), AssignmentID: entropy.AssignmentID(assignment)}))
 }

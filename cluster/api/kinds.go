@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 	"github.com/entropy-fabric/entropy/internal/rights"
@@ -40,7 +41,7 @@ func (s *Server) withKindStore(handle func(kindStore, *response, *http.Request) 
 }
 
 func listKinds(store kindStore, w *response, r *http.Request) error {
-	q, who := newQuery(r), entropy.PrincipalFrom(r.Context())
+	q, who := newQuery(r), core.PrincipalFrom(r.Context())
 	tenant := q.text("tenant")
 	if err := q.err(); err != nil {
 		return err

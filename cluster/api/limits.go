@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"sync"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // requestClass is a class of requests with its own concurrency limit. Separate limits let a caller with hundreds of long
@@ -54,7 +54,7 @@ type inFlight struct {
 }
 
 type inFlightKey struct {
-	who entropy.Principal
+	who core.Principal
 	in  requestClass
 }
 
@@ -64,7 +64,7 @@ func newInFlight(limit int) *inFlight { return &inFlight{limit: limit, open: map
 func (f *inFlight) enter(s inFlightKey) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	switch worker := s.who.Role == entropy.RoleWorker; {
+	switch worker := s.who.Role == core.RoleWorker; {
 	case f.open[s] >= f.limit:
 		return errBusy
 	case worker:
@@ -83,7 +83,7 @@ func (f *inFlight) leave(s inFlightKey) {
 	if f.open[s]--; f.open[s] == 0 {
 		delete(f.open, s)
 	}
-	if s.who.Role != entropy.RoleWorker {
+	if s.who.Role != core.RoleWorker {
 		f.all[s.in]--
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // maxLogRead limits the size of one log chunk, in bytes.
@@ -17,7 +18,7 @@ func (s *Server) jobLogs(w *response, r *http.Request) error {
 	id, err := jobID(r)
 	q := newQuery(r)
 	l := entropy.LogQuery{JobID: id, Stream: q.text("stream"),
-		Attempt: int(q.number("attempt", 0, math.MaxInt32)), Member: int(q.number("member", 0, entropy.MaxMembers)),
+		Attempt: int(q.number("attempt", 0, math.MaxInt32)), Member: int(q.number("member", 0, jobs.MaxMembers)),
 		Offset: q.number("offset", math.MinInt64, math.MaxInt64), Limit: int(q.number("limit", 0, maxLogRead)), Wait: q.wait("wait")}
 	follow := q.flag("follow")
 	setDefault(&l.Stream, "stdout")

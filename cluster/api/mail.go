@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // withActors wraps a handler that needs Config.Actors, and passes it the job ID from the request path.
@@ -41,7 +42,7 @@ func noContent(w *response, err error) error {
 }
 
 func (s *Server) sendMail(w *response, r *http.Request, id entropy.JobID) error {
-	var body entropy.Outgoing
+	var body jobs.Outgoing
 	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}
@@ -50,7 +51,7 @@ func (s *Server) sendMail(w *response, r *http.Request, id entropy.JobID) error 
 
 func (s *Server) receiveMail(w *response, r *http.Request, id entropy.JobID) error {
 	q := newQuery(r)
-	m := entropy.MailQuery{JobID: id, Limit: int(q.number("limit", 0, entropy.MaxBatch)), Wait: q.wait("wait"),
+	m := jobs.MailQuery{JobID: id, Limit: int(q.number("limit", 0, entropy.MaxBatch)), Wait: q.wait("wait"),
 		WhileChildren: q.flag("while_children"), Confirm: q.flag("confirm")}
 	if r.URL.Query().Has("after") {
 		m.After = new(uint64(q.number("after", 0, math.MaxInt64)))
@@ -73,7 +74,7 @@ func (s *Server) receiveMail(w *response, r *http.Request, id entropy.JobID) err
 }
 
 func (s *Server) finishMail(w *response, r *http.Request, id entropy.JobID) error {
-	var body entropy.MailDone
+	var body jobs.MailDone
 	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
 		return err
 	}
@@ -81,7 +82,7 @@ func (s *Server) finishMail(w *response, r *http.Request, id entropy.JobID) erro
 }
 
 func (s *Server) replyToMail(w *response, r *http.Request, id entropy.JobID) error {
-	var body entropy.MailReply
+	var body jobs.MailReply
 	number, err := mailNumber(r)
 	if err := cmp.Or(err, noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
@@ -100,17 +101,17 @@ func (s *Server) awaitReply(w *response, r *http.Request, id entropy.JobID) erro
 }
 
 func (s *Server) signalJob(w *response, r *http.Request, id entropy.JobID) error {
-	var body entropy.SignalRequest
+	var body jobs.SignalRequest
 	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
 		return err
 	}
 	return noContent(w, s.conf.Actors.Signal(r.Context(), id, body))
 }
 
-// withStates is like withActors, but also requires Config.Actors to implement [entropy.StateService].
-func (s *Server) withStates(handle func(entropy.StateService, *response, *http.Request, entropy.JobID) error) func(*response, *http.Request) error {
+// withStates is like withActors, but also requires Config.Actors to implement [jobs.StateService].
+func (s *Server) withStates(handle func(jobs.StateService, *response, *http.Request, entropy.JobID) error) func(*response, *http.Request) error {
 	return s.withActors(func(w *response, r *http.Request, id entropy.JobID) error {
-		states, ok := s.conf.Actors.(entropy.StateService)
+		states, ok := s.conf.Actors.(jobs.StateService)
 		if !ok {
 			return entropy.Errorf(entropy.CodeNotFound, "this server does not support saved state")
 		}
@@ -121,20 +122,20 @@ func (s *Server) withStates(handle func(entropy.StateService, *response, *http.R
 	})
 }
 
-func loadState(s entropy.StateService, w *response, r *http.Request, id entropy.JobID) error {
+func loadState(s jobs.StateService, w *response, r *http.Request, id entropy.JobID) error {
 	return w.result(s.LoadState(r.Context(), id))
 }
 
-func saveState(s entropy.StateService, w *response, r *http.Request, id entropy.JobID) error {
-	var body entropy.ActorState
+func saveState(s jobs.StateService, w *response, r *http.Request, id entropy.JobID) error {
+	var body jobs.ActorState
 	if err := readJSON(w, r, batchBody, &body); err != nil {
 		return err
 	}
 	return noContent(w, s.SaveState(r.Context(), id, body))
 }
 
-func listEnds(s entropy.StateService, w *response, r *http.Request, id entropy.JobID) error {
-	var body entropy.EndQuery
+func listEnds(s jobs.StateService, w *response, r *http.Request, id entropy.JobID) error {
+	var body jobs.EndQuery
 	if err := readJSON(w, r, batchBody, &body); err != nil {
 		return err
 	}

@@ -5,22 +5,23 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 )
 
 // Keys rotates the keys that the cluster's members share. It is safe for concurrent
 // use.
 type Keys interface {
 	// Rotate starts a rotation unless one is under way, and returns its progress.
-	Rotate(ctx context.Context) (entropy.KeyRotation, error)
+	Rotate(ctx context.Context) (auth.KeyRotation, error)
 	// Rotation returns the progress of the current rotation.
-	Rotation(ctx context.Context) (entropy.KeyRotation, error)
+	Rotation(ctx context.Context) (auth.KeyRotation, error)
 }
 
 func (s *Server) listMembers(w *response, r *http.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, entropy.MemberList{Now: s.conf.Now().UTC(), Members: s.conf.Members()})
+	return answer(w, http.StatusOK, auth.MemberList{Now: s.conf.Now().UTC(), Members: s.conf.Members()})
 }
 
 func (s *Server) rotateKey(w *response, r *http.Request) error {
@@ -31,7 +32,7 @@ func (s *Server) keyRotation(w *response, r *http.Request) error {
 	return s.rotation(w, r, Keys.Rotation)
 }
 
-func (s *Server) rotation(w *response, r *http.Request, do func(Keys, context.Context) (entropy.KeyRotation, error)) error {
+func (s *Server) rotation(w *response, r *http.Request, do func(Keys, context.Context) (auth.KeyRotation, error)) error {
 	if err := noQuery(r); err != nil {
 		return err
 	}

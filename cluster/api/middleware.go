@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/internal/format/compression"
@@ -32,11 +34,11 @@ var (
 
 // refused returns the error for a caller whose role does not allow an activity, such as
 // "submit jobs".
-func refused(p entropy.Principal, activity string) error {
-	if p.Role == entropy.RoleJob {
+func refused(p core.Principal, activity string) error {
+	if p.Role == core.RoleJob {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: the token of job %s reaches only its own tree, and cannot %s", p.Name, activity)
 	}
-	if p.Role != entropy.RolePerson {
+	if p.Role != core.RolePerson {
 		return errRole
 	}
 	return entropy.Errorf(entropy.CodeForbidden, "permission denied: user %q has role %s and cannot %s", p.Name, p.Level, activity).
@@ -64,10 +66,10 @@ type response struct {
 func (w *response) WriteHeader(status int) {
 	if w.status == 0 && status >= 200 {
 		if w.journal != nil {
-			w.Header()[entropy.HeaderPosition] = []string{w.journal.Position().String()}
+			w.Header()[service.HeaderPosition] = []string{w.journal.Position().String()}
 		}
 		if planes := addressesOf(w.announce); planes != "" {
-			w.Header()[entropy.HeaderPlanes] = []string{planes}
+			w.Header()[service.HeaderPlanes] = []string{planes}
 		}
 		w.awaitStandby()
 		w.status = status
@@ -111,7 +113,7 @@ func (s *Server) wrap(rt route) http.Handler {
 			w.pair = s.conf.Pair
 		}
 		if s.epoch != nil {
-			w.Header()[entropy.HeaderEpoch] = s.epoch
+			w.Header()[service.HeaderEpoch] = s.epoch
 		}
 		defer s.finish(w, r, rt, start)
 		defer func() {
@@ -127,7 +129,7 @@ func (s *Server) wrap(rt route) http.Handler {
 
 // setHeaders sets the headers common to all responses. The keys are already in canonical form.
 func setHeaders(h http.Header) {
-	h[entropy.HeaderAPI] = headerAPI
+	h[service.HeaderAPI] = headerAPI
 	h[service.HeaderAPILevel] = headerAPILevel
 	h["Accept-Encoding"] = headerEncoding
 	h["X-Content-Type-Options"] = headerNosniff
@@ -137,8 +139,8 @@ func setHeaders(h http.Header) {
 }
 
 var (
-	headerAPI        = []string{entropy.APIVersion}
-	headerAPILevel   = []string{strconv.Itoa(service.APILevel)}
+	headerAPI        = []string{service.APIVersion}
+	headerAPILevel   = []string{strconv.Itoa(core.Level)}
 	headerEncoding   = []string{compression.Encoding}
 	headerNosniff    = []string{"nosniff"}
 	headerNoStore    = []string{"no-store"}
@@ -202,11 +204,11 @@ func (s *Server) enter(w *response, r *http.Request, rt route) error {
 }
 
 // identify authenticates and authorizes a request. It returns the caller and the credential's expiry time.
-func (s *Server) identify(w *response, r *http.Request, rt route) (p entropy.Principal, expires time.Time, err error) {
+func (s *Server) identify(w *response, r *http.Request, rt route) (p core.Principal, expires time.Time, err error) {
 	p, expires, err = s.conf.Auth.Identify(r)
 	switch {
 	case errors.Is(err, identity.ErrStale):
-		w.Header().Set(entropy.HeaderSignFor, s.conf.Auth.Run().String())
+		w.Header().Set(auth.HeaderSignFor, s.conf.Auth.Run().String())
 	case err != nil:
 		err = s.unauthorized(r, err)
 	case !rt.admits(p):

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
@@ -13,9 +14,9 @@ import (
 // caller who is confined to a tenant. It is safe for concurrent use.
 type Overview interface {
 	// Attention returns the problems that need human attention, based on the status that the caller may see.
-	Attention(ctx context.Context, status *entropy.Status) entropy.Attention
+	Attention(ctx context.Context, status *entropy.Status) service.Attention
 	// Dismiss hides a problem from Attention until it happens again.
-	Dismiss(ctx context.Context, d entropy.Dismissal) error
+	Dismiss(ctx context.Context, d service.Dismissal) error
 	// Jobs lists jobs in the given order. If collapse is set, it lists each array instead of its members.
 	Jobs(ctx context.Context, f entropy.JobFilter, order string, collapse bool) (entropy.JobPage, error)
 }
@@ -41,7 +42,7 @@ func (s *Server) getAttention(w *response, r *http.Request) error {
 }
 
 func (s *Server) dismissConcern(w *response, r *http.Request) error {
-	var d entropy.Dismissal
+	var d service.Dismissal
 	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &d)); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/api/core"
 )
 
@@ -18,13 +19,13 @@ type Pair interface {
 	// Blocked returns an error while requests must be rejected, and nil otherwise.
 	Blocked() error
 	// Invite accepts a new standby into the pair.
-	Invite(entropy.StandbyJoin) (entropy.StandbyInvitation, error)
+	Invite(core.StandbyJoin) (core.StandbyInvitation, error)
 	// WitnessOrder returns the instructions for the pair's witness, the worker that decides which control plane
 	// continues if the two lose contact. It returns nil for any other worker.
-	WitnessOrder(worker string) *entropy.WitnessOrder
+	WitnessOrder(worker string) *core.WitnessOrder
 }
 
-// addressesOf returns the pair's addresses as the value of [entropy.HeaderPlanes], or "" if there is no pair.
+// addressesOf returns the pair's addresses as the value of [service.HeaderPlanes], or "" if there is no pair.
 func addressesOf(p Pair) string {
 	if pair, ok := p.(interface{ Addresses() []string }); ok { // adding this method to the exported Pair would break implementations
 		return strings.Join(pair.Addresses(), " ")
@@ -69,17 +70,17 @@ func (w *response) refuseIfBlocked() error {
 
 // standbyGate is implemented by a [Pair] that decides who may add a standby.
 type standbyGate interface {
-	// MayInvite returns an error unless an admin with this [entropy.TokenSpec.Proof] may create a standby token.
+	// MayInvite returns an error unless an admin with this [auth.TokenSpec.Proof] may create a standby token.
 	MayInvite(proof string) error
 	// Admit is like [Pair.Invite], but first checks the caller in ctx, who calls from host.
-	Admit(ctx context.Context, q entropy.StandbyJoin, host string) (entropy.StandbyInvitation, error)
+	Admit(ctx context.Context, q core.StandbyJoin, host string) (core.StandbyInvitation, error)
 }
 
 var errNoPair = entropy.Errorf(entropy.CodeNotFound, "this control plane does not allow a synchronous standby").
 	WithHint("run it as entropy control, and without --insecure")
 
 // checkStandbyToken returns an error if spec describes a standby token that the caller may not create.
-func (s *Server) checkStandbyToken(spec *entropy.TokenSpec) error {
+func (s *Server) checkStandbyToken(spec *auth.TokenSpec) error {
 	if spec.Role != core.RoleStandby {
 		return nil
 	}
@@ -90,7 +91,7 @@ func (s *Server) checkStandbyToken(spec *entropy.TokenSpec) error {
 }
 
 func (s *Server) joinPair(w *response, r *http.Request) error {
-	var body entropy.StandbyJoin
+	var body core.StandbyJoin
 	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
 		return err
 	}
@@ -100,14 +101,14 @@ func (s *Server) joinPair(w *response, r *http.Request) error {
 	if gate, ok := s.conf.Pair.(standbyGate); ok {
 		return w.result(gate.Admit(r.Context(), body, remote(r)))
 	}
-	if entropy.PrincipalFrom(r.Context()).Role == core.RoleStandby { // only a gate can spend the token
+	if core.PrincipalFrom(r.Context()).Role == core.RoleStandby { // only a gate can spend the token
 		return errNoPair
 	}
 	return w.result(s.conf.Pair.Invite(body))
 }
 
 func (s *Server) reportStandby(w *response, r *http.Request) error {
-	var body entropy.StandbyReport
+	var body core.StandbyReport
 	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
 		return err
 	}

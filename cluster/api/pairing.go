@@ -6,21 +6,22 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 )
 
 // Pairings enrolls workers that have no token, after a user confirms a code. It must limit unauthenticated
 // requests, and be safe for concurrent use.
 type Pairings interface {
 	// Start begins pairing with the worker at address.
-	Start(ctx context.Context, r entropy.PairRequest, address string) (entropy.PairOffer, error)
+	Start(ctx context.Context, r auth.PairRequest, address string) (auth.PairOffer, error)
 	// Reveal receives the nonce that the worker committed to in Start.
 	Reveal(ctx context.Context, id, nonce string) error
 	// State returns whether a pairing was confirmed.
-	State(ctx context.Context, id string) (entropy.PairState, error)
+	State(ctx context.Context, id string) (auth.PairState, error)
 	// List returns the pairings that await confirmation, oldest first.
-	List(ctx context.Context) ([]entropy.Pairing, error)
+	List(ctx context.Context) ([]auth.Pairing, error)
 	// Confirm admits the worker that displays code.
-	Confirm(ctx context.Context, code string) (entropy.Pairing, error)
+	Confirm(ctx context.Context, code string) (auth.Pairing, error)
 }
 
 // anonymousBody limits the body of an unauthenticated request, in bytes.
@@ -54,7 +55,7 @@ func readAnonymous(w *response, r *http.Request, v any) error {
 }
 
 func (s *Server) startPairing(w *response, r *http.Request) error {
-	var body entropy.PairRequest
+	var body auth.PairRequest
 	p, err := s.pairings(r)
 	if err != nil {
 		return err
@@ -70,7 +71,7 @@ func (s *Server) startPairing(w *response, r *http.Request) error {
 }
 
 func (s *Server) revealPairing(w *response, r *http.Request) error {
-	var body entropy.PairReveal
+	var body auth.PairReveal
 	p, err := s.pairings(r)
 	if err != nil {
 		return err
@@ -102,11 +103,11 @@ func (s *Server) listPairings(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, entropy.PairingList{Pairings: list})
+	return answer(w, http.StatusOK, auth.PairingList{Pairings: list})
 }
 
 func (s *Server) confirmPairing(w *response, r *http.Request) error {
-	var body entropy.PairConfirm
+	var body auth.PairConfirm
 	p, err := s.pairings(r)
 	if err := cmp.Or(err, readJSON(w, r, smallBody, &body)); err != nil {
 		return err

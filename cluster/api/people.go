@@ -9,7 +9,11 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -20,7 +24,7 @@ import (
 
 // checkScope rejects a request whose path names a resource that the caller may not access.
 func (s *Server) checkScope(w *response, r *http.Request, rt route) (err error) {
-	if entropy.PrincipalFrom(r.Context()).Within() == "" {
+	if core.PrincipalFrom(r.Context()).Within() == "" {
 		return nil
 	}
 	switch {
@@ -39,7 +43,7 @@ func (s *Server) checkScope(w *response, r *http.Request, rt route) (err error) 
 
 // ownJob returns an error if the caller is confined to a tenant and the job or array belongs to another.
 func (s *Server) ownJob(ctx context.Context, id entropy.JobID) error {
-	within := entropy.PrincipalFrom(ctx).Within()
+	within := core.PrincipalFrom(ctx).Within()
 	if within == "" {
 		return nil
 	}
@@ -52,7 +56,7 @@ func (s *Server) ownJob(ctx context.Context, id entropy.JobID) error {
 
 // jobOfTenant returns a job or array, unless the caller is confined to another tenant.
 func (s *Server) jobOfTenant(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
-	within := entropy.PrincipalFrom(ctx).Within()
+	within := core.PrincipalFrom(ctx).Within()
 	j, err := s.conf.Service.Job(ctx, id) // never cached: another tenant may take the ID of a pruned job
 	if within != "" && (entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && j.TenantName() != within) {
 		return nil, rights.NotFound(within, "job", string(id))
@@ -71,7 +75,7 @@ func (s *Server) ownJobs(ctx context.Context, ids []entropy.JobID) error {
 
 // ownSchedule is like ownJob for a schedule.
 func (s *Server) ownSchedule(ctx context.Context, name string) error {
-	within := entropy.PrincipalFrom(ctx).Within()
+	within := core.PrincipalFrom(ctx).Within()
 	if within == "" {
 		return nil
 	}
@@ -89,7 +93,7 @@ func ofTenant(x *entropy.ScheduleSpec, tenant string) bool {
 
 // ownTenant defaults *tenant to the caller's tenant, and rejects a tenant that the caller may not access.
 func ownTenant(ctx context.Context, tenant *string) error {
-	who := entropy.PrincipalFrom(ctx)
+	who := core.PrincipalFrom(ctx)
 	*tenant = cmp.Or(*tenant, who.Within())
 	return rights.CheckTenant(who, *tenant)
 }
@@ -97,7 +101,7 @@ func ownTenant(ctx context.Context, tenant *string) error {
 // readEvents returns a page of events, filtered and redacted for the caller.
 func (s *Server) readEvents(ctx context.Context, f entropy.EventFilter) (entropy.EventPage, error) {
 	page, err := s.conf.Service.Events(ctx, f)
-	who, reader := entropy.PrincipalFrom(ctx), s.reader(ctx)
+	who, reader := core.PrincipalFrom(ctx), s.reader(ctx)
 	if err != nil || redact.SeesAll(who) {
 		return page, err
 	}
@@ -126,7 +130,7 @@ func (s *Server) firstVisibleVersion(ctx context.Context, entity string) uint64 
 	if s.ownEntity(ctx, entity) != nil {
 		return math.MaxUint64
 	}
-	if kind, name := entropy.SplitEntity(entity); kind == entropy.KindSchedule {
+	if kind, name := entropy.SplitEntity(entity); kind == schedules.KindSchedule {
 		x, err := s.scheduleOf(ctx, name)
 		if err != nil {
 			return math.MaxUint64
@@ -138,39 +142,39 @@ func (s *Server) firstVisibleVersion(ctx context.Context, entity string) uint64 
 
 // ownEntity returns an error if an entity is outside the tenant that the caller is confined to.
 func (s *Server) ownEntity(ctx context.Context, entity string) error {
-	if kind, _ := entropy.SplitEntity(entity); callingJob(ctx) != nil && kind != entropy.KindJob && kind != entropy.KindArray {
-		return refused(entropy.PrincipalFrom(ctx), "read the events of this entity")
+	if kind, _ := entropy.SplitEntity(entity); callingJob(ctx) != nil && kind != entropy.KindJob && kind != jobs.KindArray {
+		return refused(core.PrincipalFrom(ctx), "read the events of this entity")
 	}
 	switch kind, id := entropy.SplitEntity(entity); kind {
-	case entropy.KindJob, entropy.KindArray:
+	case entropy.KindJob, jobs.KindArray:
 		return s.ownJob(ctx, entropy.JobID(id))
-	case entropy.KindSchedule:
+	case schedules.KindSchedule:
 		return s.ownSchedule(ctx, id)
 	case jobs.KindActorKind:
 		tenant, _, _ := strings.Cut(id, "/")
-		if who := entropy.PrincipalFrom(ctx); tenant == who.Within() {
+		if who := core.PrincipalFrom(ctx); tenant == who.Within() {
 			return nil
 		}
-	case entropy.KindAction:
+	case actions.KindAction:
 		return s.mayFollow(ctx, entropy.ActionID(id))
-	case entropy.KindSecret:
-		if ownSecret(entropy.PrincipalFrom(ctx), entity) {
+	case auth.KindSecret:
+		if ownSecret(core.PrincipalFrom(ctx), entity) {
 			return nil
 		}
 	}
-	return refused(entropy.PrincipalFrom(ctx), "read the events of this entity")
+	return refused(core.PrincipalFrom(ctx), "read the events of this entity")
 }
 
 // ownHistory filters h down to the jobs of the caller's tenant.
-func ownHistory(ctx context.Context, h entropy.History) entropy.History {
-	within := entropy.PrincipalFrom(ctx).Within()
+func ownHistory(ctx context.Context, h jobs.History) jobs.History {
+	within := core.PrincipalFrom(ctx).Within()
 	if within == "" {
 		return h
 	}
 	h.Workers = slices.Clone(h.Workers)
 	for i := range h.Workers {
 		w := &h.Workers[i]
-		w.Stints = slices.DeleteFunc(slices.Clone(w.Stints), func(x entropy.Stint) bool { return x.Tenant != within })
+		w.Stints = slices.DeleteFunc(slices.Clone(w.Stints), func(x jobs.Stint) bool { return x.Tenant != within })
 	}
 	return h
 }
@@ -178,13 +182,13 @@ func ownHistory(ctx context.Context, h entropy.History) entropy.History {
 // ownActions returns a page of actions. A caller confined to a tenant sees only the actions that it requested, so
 // a page may be short even though more follow.
 func (s *Server) ownActions(ctx context.Context, f entropy.ActionFilter) (entropy.ActionPage, error) {
-	who := entropy.PrincipalFrom(ctx)
+	who := core.PrincipalFrom(ctx)
 	for {
 		page, err := s.conf.Service.Actions(ctx, f)
 		if err != nil || who.Within() == "" {
 			return page, err
 		}
-		page.Actions = slices.DeleteFunc(slices.Clone(page.Actions), func(a *entropy.Action) bool { return !rights.Requested(who, a) })
+		page.Actions = slices.DeleteFunc(slices.Clone(page.Actions), func(a *actions.Action) bool { return !rights.Requested(who, a) })
 		if len(page.Actions) > 0 || page.Next == "" {
 			return page, nil
 		}

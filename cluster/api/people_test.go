@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
@@ -34,8 +35,8 @@ var bodies = map[string]string{
 // that is open to users must be covered here.
 func TestUsersReachTheirOwn(t *testing.T) {
 	w, m := memoryWorld(t)
-	blue := w.person("ann", entropy.RoleUser, "blue")
-	red := w.person("bob", entropy.RoleUser, "red")
+	blue := w.person("ann", core.RoleUser, "blue")
+	red := w.person("bob", core.RoleUser, "red")
 	spec := `{"name":"` + theirs + `","command":["` + theirs + `"],"env":{"KEY":"` + theirs + `"}}`
 	w.want(request{method: "POST", path: "/v1/jobs", token: blue, body: `{"id":"ja","spec":` + spec + `}`}, 201)
 	w.want(request{method: "POST", path: "/v1/schedules", token: blue, body: `{"schedule":{"name":"sa","cron":"0 * * * *","job":` + spec + `}}`}, 200)
@@ -43,7 +44,7 @@ func TestUsersReachTheirOwn(t *testing.T) {
 	if err != nil || before.TenantName() != "blue" || before.Principal != "person:ann" {
 		t.Fatalf("%+v %v", before, err)
 	}
-	user := entropy.Principal{Role: entropy.RolePerson, Level: entropy.RoleUser}
+	user := core.Principal{Role: core.RolePerson, Level: core.RoleUser}
 	tried := 0
 	for _, rt := range w.server.Routes() {
 		if rt.Public || !rt.Admits(user) {
@@ -98,8 +99,8 @@ func TestUsersReachTheirOwn(t *testing.T) {
 // may use the routes that their session lists.
 func TestLevels(t *testing.T) {
 	w, _ := memoryWorld(t)
-	ann, eve := w.person("ann", entropy.RoleUser, "blue"), w.person("eve", entropy.RoleUser, "blue")
-	oda, vic := w.person("oda", entropy.RoleOperator, "oda"), w.person("vic", entropy.RoleViewer, "vic")
+	ann, eve := w.person("ann", core.RoleUser, "blue"), w.person("eve", core.RoleUser, "blue")
+	oda, vic := w.person("oda", core.RoleOperator, "oda"), w.person("vic", core.RoleViewer, "vic")
 	w.want(request{method: "POST", path: "/v1/jobs", token: ann, body: `{"id":"j1","spec":{"command":["true"]}}`}, 201)
 	w.want(request{method: "GET", path: "/v1/jobs", token: ann}, 200, `"j1"`, `"person:ann"`)
 	w.want(request{method: "GET", path: "/v1/events", token: ann}, 200, "job:j1")
@@ -111,8 +112,8 @@ func TestLevels(t *testing.T) {
 	w.want(request{method: "POST", path: "/v1/tokens", token: oda, body: `{"role":"admin"}`}, 403)
 
 	_, body := w.want(request{method: "GET", path: "/v1/session", token: ann}, 200)
-	var s entropy.SessionInfo
-	if err := json.Unmarshal([]byte(body), &s); err != nil || s.Name != "ann" || s.Level != entropy.RoleUser || s.Tenant != "blue" {
+	var s core.SessionInfo
+	if err := json.Unmarshal([]byte(body), &s); err != nil || s.Name != "ann" || s.Level != core.RoleUser || s.Tenant != "blue" {
 		t.Errorf("%s %v", body, err)
 	}
 }
@@ -121,8 +122,8 @@ func TestLevels(t *testing.T) {
 // user's job does not reveal them.
 func TestVariablesOfOthers(t *testing.T) {
 	w, m := memoryWorld(t)
-	ann, eve := w.person("ann", entropy.RoleUser, "blue"), w.person("eve", entropy.RoleUser, "blue")
-	vic, root := w.person("vic", entropy.RoleViewer, "vic"), w.person("root", entropy.RoleAdmin, "root")
+	ann, eve := w.person("ann", core.RoleUser, "blue"), w.person("eve", core.RoleUser, "blue")
+	vic, root := w.person("vic", core.RoleViewer, "vic"), w.person("root", core.RoleAdmin, "root")
 	spec := `{"command":["true"],"env":{"KEY":"` + theirs + `"}}`
 	w.want(request{method: "POST", path: "/v1/jobs", token: ann, body: `{"id":"j1","spec":` + spec + `}`}, 201)
 	w.want(request{method: "POST", path: "/v1/schedules", token: ann, body: `{"schedule":{"name":"s1","cron":"0 * * * *","job":` + spec + `}}`}, 200)
@@ -151,7 +152,7 @@ func TestVariablesOfOthers(t *testing.T) {
 // proves S-5: an update of a schedule reveals nobody's variables, and stays within the tenant
 func TestVariablesOfUpdatedSchedule(t *testing.T) {
 	w, _ := memoryWorld(t)
-	ann, eve := w.person("ann", entropy.RoleUser, "blue"), w.person("eve", entropy.RoleUser, "blue")
+	ann, eve := w.person("ann", core.RoleUser, "blue"), w.person("eve", core.RoleUser, "blue")
 	update := func(token, fields string, status int, want ...string) {
 		t.Helper()
 		w.want(request{method: "POST", path: "/v1/schedules/s1/update", token: token, body: `{"schedule":{` + fields + `}}`}, status, want...)
@@ -190,7 +191,7 @@ func TestShortIDsOfUsers(t *testing.T) {
 			return found, nil
 		}
 	})
-	blue, red := w.person("ann", entropy.RoleUser, "blue"), w.person("bob", entropy.RoleUser, "red")
+	blue, red := w.person("ann", core.RoleUser, "blue"), w.person("bob", core.RoleUser, "red")
 	w.want(request{method: "POST", path: "/v1/jobs", token: blue, body: `{"id":"01a29ecb-24b5-7000-8000-00006484b219","spec":{"command":["true"]}}`}, 201)
 	w.want(request{method: "POST", path: "/v1/jobs", token: red, body: `{"id":"01a29ecb-24b5-7000-8000-0000aaaaaaaa","spec":{"command":["true"]}}`}, 201)
 	if _, got := w.want(request{method: "GET", path: "/v1/jobs/6484b219", token: red}, 404, "has no job 6484b219"); strings.Contains(got, "01a29ecb") {
@@ -203,12 +204,12 @@ func TestShortIDsOfUsers(t *testing.T) {
 // proves S-1: a person signs in to the console as themselves
 func TestPeopleSignIn(t *testing.T) {
 	w, _ := memoryWorld(t)
-	ann := w.person("ann", entropy.RoleUser, "blue")
+	ann := w.person("ann", core.RoleUser, "blue")
 	resp, _ := w.want(request{method: "POST", path: "/v1/session", body: `{"code":"` + ann + `"}`}, 204)
 	cookie := resp.Cookies()[0]
 	w.want(request{method: "GET", path: "/v1/session", header: map[string]string{"Cookie": cookie.Name + "=" + cookie.Value}}, 200, `"ann"`, `"user"`)
 	_, body := w.want(request{method: "POST", path: "/v1/logins", token: ann}, 201)
-	var login entropy.LoginCode
+	var login core.LoginCode
 	if err := json.Unmarshal([]byte(body), &login); err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 func (s *Server) getPolicy(w *response, r *http.Request) error {
@@ -28,7 +30,7 @@ func (s *Server) listTenants(w *response, r *http.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
 	}
-	list := []entropy.TenantInfo{}
+	list := []service.TenantInfo{}
 	if s.conf.Tenants != nil {
 		all, err := s.conf.Tenants(r.Context())
 		if err != nil {
@@ -36,10 +38,10 @@ func (s *Server) listTenants(w *response, r *http.Request) error {
 		}
 		list = all
 	}
-	if within := entropy.PrincipalFrom(r.Context()).Within(); within != "" {
-		list = slices.DeleteFunc(list, func(t entropy.TenantInfo) bool { return t.Name != within })
+	if within := core.PrincipalFrom(r.Context()).Within(); within != "" {
+		list = slices.DeleteFunc(list, func(t service.TenantInfo) bool { return t.Name != within })
 	}
-	return answer(w, http.StatusOK, entropy.TenantList{Tenants: list})
+	return answer(w, http.StatusOK, service.TenantList{Tenants: list})
 }
 
 func (s *Server) explainJob(w *response, r *http.Request) error {

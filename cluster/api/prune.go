@@ -6,18 +6,19 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // Pruner deletes data that exceeds the limits of the retention policy.
 type Pruner interface {
-	Prune(ctx context.Context, r entropy.PruneRequest) (entropy.PruneReport, error)
-	Pruned() entropy.PruneReport
+	Prune(ctx context.Context, r service.PruneRequest) (service.PruneReport, error)
+	Pruned() service.PruneReport
 }
 
 var errNoPruner = entropy.Errorf(entropy.CodeNotFound, "this server does not support pruning").WithHint("send the request to the control plane")
 
 func (s *Server) prune(w *response, r *http.Request) error {
-	var req entropy.PruneRequest
+	var req service.PruneRequest
 	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &req)); err != nil {
 		return err
 	}

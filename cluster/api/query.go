@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // query parses URL parameters. It collects all problems, including unknown and repeated parameters, and reports them
@@ -76,7 +78,7 @@ func (q *query) wait(key string) time.Duration {
 	if s == "" {
 		return 0
 	}
-	d, err := entropy.ParseDuration(s)
+	d, err := core.ParseDuration(s)
 	if seconds, serr := strconv.ParseUint(s, 10, 31); serr == nil {
 		d, err = time.Duration(seconds)*time.Second, nil
 	}
@@ -84,7 +86,7 @@ func (q *query) wait(key string) time.Duration {
 		q.bad(`%s is %.40q; it must be a duration such as "30s"`, key, s)
 		return 0
 	}
-	return min(d, entropy.MaxWait)
+	return min(d, service.MaxWait)
 }
 
 // flag returns a boolean parameter, or false if it is absent.

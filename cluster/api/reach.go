@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 const (
@@ -36,7 +38,7 @@ type reachReports struct {
 
 type reachReport struct {
 	incarnation uint64
-	header      string // the worker's last entropy.HeaderReach value
+	header      string // the worker's last service.HeaderReach value
 	searched    bool
 	beats       int
 }
@@ -62,7 +64,7 @@ func (all *reachReports) noteSearch(r *http.Request) {
 // noteHeartbeat records whether the calling worker could reach the standby after a failover. It returns an error if the
 // heartbeat must be refused to find that out; see promptBeat.
 func (all *reachReports) noteHeartbeat(r *http.Request, incarnation uint64) error {
-	id := entropy.WorkerID(entropy.PrincipalFrom(r.Context()).Name)
+	id := entropy.WorkerID(core.PrincipalFrom(r.Context()).Name)
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if all.workers == nil {
@@ -75,7 +77,7 @@ func (all *reachReports) noteHeartbeat(r *http.Request, incarnation uint64) erro
 	if report.beats++; report.beats <= promptBeat+1 && time.Since(all.searches[remote(r)]) < searchWindow {
 		report.searched = true
 	}
-	report.header = r.Header.Get(entropy.HeaderReach)
+	report.header = r.Header.Get(service.HeaderReach)
 	all.workers[id] = report
 	if report.beats == promptBeat && report.header == "" && !report.searched {
 		return errSearchPrompt

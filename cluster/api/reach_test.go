@@ -6,6 +6,9 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 type pairAt struct{ Pair }
@@ -24,9 +27,9 @@ func TestFailoverObstacle(t *testing.T) {
 		s := &Server{conf: Config{Pair: pairAt{}}}
 		r := httptest.NewRequest("GET", "/", nil)
 		r.Header.Set("User-Agent", tc.searcher)
-		r.Header.Set(entropy.HeaderReach, tc.report)
+		r.Header.Set(service.HeaderReach, tc.report)
 		for beat := range 9 { // simulate a worker that searches for the primary only after a heartbeat is refused
-			if s.reach.noteHeartbeat(r.WithContext(entropy.WithPrincipal(t.Context(), entropy.Principal{Name: "w"})), 1) == nil {
+			if s.reach.noteHeartbeat(r.WithContext(core.WithPrincipal(t.Context(), core.Principal{Name: "w"})), 1) == nil {
 				continue
 			}
 			if beat != 1 || tc.report != "" {
@@ -34,7 +37,7 @@ func TestFailoverObstacle(t *testing.T) {
 			}
 			s.reach.noteSearch(r)
 		}
-		if got := s.FailoverObstacle(&entropy.WorkerInfo{Worker: entropy.Worker{ID: "w"}}); (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
+		if got := s.FailoverObstacle(&entropy.WorkerInfo{Worker: jobs.Worker{ID: "w"}}); (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
 			t.Errorf("%+v: got %q", tc, got)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/jobref"
 )
@@ -18,7 +19,7 @@ func (s *Server) resolveJob(w *response, r *http.Request) error {
 		return err
 	}
 	view := callerView{s}
-	found, err := jobref.Resolver{Source: view, Self: entropy.SpawnerFrom(ctx).JobID, Now: s.conf.Now}.Resolve(ctx, ref)
+	found, err := jobref.Resolver{Source: view, Self: jobs.SpawnerFrom(ctx).JobID, Now: s.conf.Now}.Resolve(ctx, ref)
 	if err == nil && found.Job == nil {
 		if found.Job, err = view.Job(ctx, found.ID); ref.Optional && entropy.ErrorCode(err) == entropy.CodeNotFound {
 			err = nil
@@ -60,7 +61,7 @@ func (v callerView) NamedActor(ctx context.Context, tenant string, name jobs.Act
 }
 
 // Session returns the caller's role and name.
-func (callerView) Session(ctx context.Context) (entropy.SessionInfo, error) {
-	p := entropy.PrincipalFrom(ctx)
-	return entropy.SessionInfo{Role: p.Role, Name: p.Name}, nil
+func (callerView) Session(ctx context.Context) (core.SessionInfo, error) {
+	p := core.PrincipalFrom(ctx)
+	return core.SessionInfo{Role: p.Role, Name: p.Name}, nil
 }

@@ -12,6 +12,9 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 )
@@ -64,9 +67,9 @@ func answer(w *response, status int, v any) error {
 func encodeAnswer(buf *bytes.Buffer, v any) (err error) {
 	b := buf.AvailableBuffer()
 	switch v := v.(type) {
-	case entropy.ClaimReply:
+	case jobs.ClaimReply:
 		b, err = fastjson.Append(b, &v)
-	case entropy.CompletionReplies:
+	case service.CompletionReplies:
 		b, err = fastjson.Append(b, &v)
 	default:
 		return json.NewEncoder(buf).Encode(v)
@@ -103,7 +106,7 @@ func (s *Server) fail(w *response, r *http.Request, err error) {
 		level = slog.LevelWarn
 	}
 	s.conf.Logger.Log(r.Context(), level, "request failed", "method", r.Method, "route", r.Pattern, "code", e.Code,
-		"error", err, "principal", entropy.PrincipalFrom(r.Context()).String(), "from", remote(r))
+		"error", err, "principal", core.PrincipalFrom(r.Context()).String(), "from", remote(r))
 	s.writeProblem(w, e, status)
 	if e.Code == entropy.CodeTooLarge {
 		w.drain(r)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/jobref"
 	"github.com/entropy-fabric/entropy/internal/pages"
@@ -97,7 +98,7 @@ func (s *Server) arraysForRetries(ctx context.Context) rowMapper {
 	arrays := &rights.Memo{Records: s.conf.Service}
 	return func(rows []*entropy.Job) ([]*entropy.Job, error) {
 		for i, j := range rows {
-			if j.Spec.RetryOf == "" || j.Spec.Labels[entropy.LabelRetryOf] == "" {
+			if j.Spec.RetryOf == "" || j.Spec.Labels[jobs.LabelRetryOf] == "" {
 				continue
 			}
 			switch array, err := arrays.Job(ctx, j.OriginalArray()); {
@@ -118,7 +119,7 @@ func countsRetry(array, retry *entropy.Job) bool {
 		return false
 	}
 	r := array.Array.Retries
-	if array.Array.Count > entropy.MaxArray && r.States[entropy.Canceled] > 0 {
+	if array.Array.Count > jobs.MaxArray && r.States[entropy.Canceled] > 0 {
 		return false
 	}
 	return retry.State.Terminal() || slices.Contains(r.Jobs, retry.ID)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
@@ -28,11 +30,11 @@ func TestReusedJobID(t *testing.T) {
 	m := entropytest.NewMemory()
 	service := &reusedID{Service: m}
 	w := newWorld(t, service, m, func(c *api.Config) {
-		c.History = func(time.Time) entropy.History {
-			return entropy.History{Workers: []entropy.WorkerHistory{{ID: "w", Stints: []entropy.Stint{{Job: "train", Name: theirs, Tenant: "blue"}}}}}
+		c.History = func(time.Time) jobs.History {
+			return jobs.History{Workers: []jobs.WorkerHistory{{ID: "w", Stints: []jobs.Stint{{Job: "train", Name: theirs, Tenant: "blue"}}}}}
 		}
 	})
-	ann, bob := w.person("ann", entropy.RoleUser, "blue"), w.person("bob", entropy.RoleUser, "red")
+	ann, bob := w.person("ann", core.RoleUser, "blue"), w.person("bob", core.RoleUser, "red")
 
 	service.tenant.Store("blue")
 	w.want(request{method: "GET", path: "/v1/jobs/train", token: ann}, 200)

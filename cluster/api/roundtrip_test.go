@@ -12,6 +12,10 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
+	"github.com/entropy-fabric/entropy/internal/workerclient"
 )
 
 // recorder implements Service and WorkerService. It records its arguments and returns values with every field set.
@@ -151,42 +155,42 @@ func (r *recorder) Status(context.Context) (out entropy.Status, err error) {
 	return out, nil
 }
 
-func (r *recorder) Register(_ context.Context, q entropy.Registration) (out entropy.Registered, err error) {
+func (r *recorder) Register(_ context.Context, q jobs.Registration) (out jobs.Registered, err error) {
 	r.call(&out, q)
 	return out, nil
 }
 
-func (r *recorder) Claim(_ context.Context, q entropy.ClaimRequest) (out entropy.ClaimReply, err error) {
+func (r *recorder) Claim(_ context.Context, q jobs.ClaimRequest) (out jobs.ClaimReply, err error) {
 	r.call(&out, q)
 	return out, nil
 }
 
-func (r *recorder) Ack(_ context.Context, q entropy.AckRequest) (out []entropy.ItemResult, err error) {
+func (r *recorder) Ack(_ context.Context, q jobs.AckRequest) (out []jobs.ItemResult, err error) {
 	r.call(&out, q)
 	return out, nil
 }
 
-func (r *recorder) Refuse(_ context.Context, q entropy.RefuseRequest) (out []entropy.ItemResult, err error) {
+func (r *recorder) Refuse(_ context.Context, q jobs.RefuseRequest) (out []jobs.ItemResult, err error) {
 	r.call(&out, q)
 	return out, nil
 }
 
-func (r *recorder) Heartbeat(_ context.Context, q entropy.Heartbeat) (out entropy.HeartbeatReply, err error) {
+func (r *recorder) Heartbeat(_ context.Context, q jobs.Heartbeat) (out jobs.HeartbeatReply, err error) {
 	r.call(&out, q)
 	return out, nil
 }
 
-func (r *recorder) Directives(_ context.Context, q entropy.DirectivesRequest) (out entropy.Directives, err error) {
+func (r *recorder) Directives(_ context.Context, q jobs.DirectivesRequest) (out jobs.Directives, err error) {
 	r.call(&out, q)
 	return out, nil
 }
 
-func (r *recorder) Complete(_ context.Context, q entropy.CompleteRequest) (out []entropy.CompletionReply, err error) {
+func (r *recorder) Complete(_ context.Context, q jobs.CompleteRequest) (out []jobs.CompletionReply, err error) {
 	r.call(&out, q)
 	return out, nil
 }
 
-func (r *recorder) StageArtifact(_ context.Context, u entropy.ArtifactUpload, in io.Reader) (int64, error) {
+func (r *recorder) StageArtifact(_ context.Context, u jobs.ArtifactUpload, in io.Reader) (int64, error) {
 	b, err := io.ReadAll(in)
 	r.got = []any{u, string(b)}
 	return 77, err
@@ -198,7 +202,7 @@ func (r *recorder) StageArtifacts(_ context.Context, job entropy.JobID, a entrop
 	return []string{otherSum}, err
 }
 
-func (r *recorder) AppendLog(_ context.Context, u entropy.LogUpload, p []byte) (int64, error) {
+func (r *recorder) AppendLog(_ context.Context, u jobs.LogUpload, p []byte) (int64, error) {
 	r.got = []any{u, string(p)}
 	return 78, nil
 }
@@ -208,7 +212,7 @@ func (r *recorder) OpenBlob(_ context.Context, sum string) (io.ReadCloser, error
 	return io.NopCloser(strings.NewReader(content)), nil
 }
 
-func (r *recorder) Leave(_ context.Context, q entropy.LeaveRequest) error {
+func (r *recorder) Leave(_ context.Context, q jobs.LeaveRequest) error {
 	r.got = []any{q}
 	return nil
 }
@@ -230,11 +234,11 @@ func (f *filler) set(v reflect.Value) {
 	case entropy.State:
 		v.SetString(string(entropy.Running))
 		return
-	case entropy.ActionState:
+	case actions.ActionState:
 		v.SetString(string(entropy.ActionSucceeded))
 		return
-	case *entropy.ActionSpec: // the only recursive type
-		v.Set(reflect.ValueOf(&entropy.ActionSpec{Command: "other"}))
+	case *actions.ActionSpec: // the only recursive type
+		v.Set(reflect.ValueOf(&actions.ActionSpec{Command: "other"}))
 		return
 	case entropy.Position:
 		v.Set(reflect.ValueOf(entropy.Position{Epoch: 3, Seq: uint64(f.n)}))
@@ -379,8 +383,8 @@ func TestServiceCarriesEveryField(t *testing.T) {
 	check("HasBlobs", err, missing, []string{otherSum}, []string{otherSum, sha(nil)})
 	workers, err := s.Workers(ctx)
 	check("Workers", err, workers, answer(new([]entropy.WorkerInfo)))
-	info, err := s.SetWorker(ctx, "w2", entropy.WorkerQuarantine, op)
-	check("SetWorker", err, info, answer(new(entropy.WorkerInfo)), entropy.WorkerID("w2"), entropy.WorkerQuarantine, op)
+	info, err := s.SetWorker(ctx, "w2", jobs.WorkerQuarantine, op)
+	check("SetWorker", err, info, answer(new(entropy.WorkerInfo)), entropy.WorkerID("w2"), jobs.WorkerQuarantine, op)
 	policy, err := s.Policy(ctx)
 	check("Policy", err, policy, answer(new(entropy.Policy)))
 	policy, err = s.SetPolicy(ctx, filled[entropy.Policy](), op)
@@ -395,46 +399,46 @@ func TestServiceCarriesEveryField(t *testing.T) {
 func TestWorkerServiceCarriesEveryField(t *testing.T) {
 	c := newTrip(t)
 	check, answer, ctx := c.check, c.answer, t.Context()
-	var ws entropy.WorkerService = c.w.client(entropy.ClientConfig{WorkerKey: c.w.key("w1")})
+	var ws service.WorkerService = c.w.dialWorker(workerclient.Config{Key: c.w.key("w1")})
 
-	reg := filled[entropy.Registration]()
+	reg := filled[jobs.Registration]()
 	reg.KeyHash = c.w.fabric().KeyHash("w1")
 	registered, err := ws.Register(ctx, reg)
-	check("Register", err, registered, answer(new(entropy.Registered)), reg)
-	claim := entropy.ClaimRequest{Incarnation: 3, ClaimSeq: 4, Want: 5, Wait: entropy.Duration(6 * time.Second)}
+	check("Register", err, registered, answer(new(jobs.Registered)), reg)
+	claim := jobs.ClaimRequest{Incarnation: 3, ClaimSeq: 4, Want: 5, Wait: entropy.Duration(6 * time.Second)}
 	claimed, err := ws.Claim(ctx, claim)
-	check("Claim", err, claimed, answer(new(entropy.ClaimReply)), claim)
-	ack := filled[entropy.AckRequest]()
+	check("Claim", err, claimed, answer(new(jobs.ClaimReply)), claim)
+	ack := filled[jobs.AckRequest]()
 	items, err := ws.Ack(ctx, ack)
-	check("Ack", err, items, answer(new([]entropy.ItemResult)), ack)
-	refusals := filled[entropy.RefuseRequest]()
+	check("Ack", err, items, answer(new([]jobs.ItemResult)), ack)
+	refusals := filled[jobs.RefuseRequest]()
 	items, err = ws.Refuse(ctx, refusals)
-	check("Refuse", err, items, answer(new([]entropy.ItemResult)), refusals)
-	beat := filled[entropy.Heartbeat]()
+	check("Refuse", err, items, answer(new([]jobs.ItemResult)), refusals)
+	beat := filled[jobs.Heartbeat]()
 	beat.Seq = 1<<64 - 1
 	reply, err := ws.Heartbeat(ctx, beat)
-	check("Heartbeat", err, reply, answer(new(entropy.HeartbeatReply)), beat)
-	dq := entropy.DirectivesRequest{Incarnation: 3, Known: 9, Wait: entropy.Duration(time.Second)}
+	check("Heartbeat", err, reply, answer(new(jobs.HeartbeatReply)), beat)
+	dq := jobs.DirectivesRequest{Incarnation: 3, Known: 9, Wait: entropy.Duration(time.Second)}
 	directives, err := ws.Directives(ctx, dq)
-	check("Directives", err, directives, answer(new(entropy.Directives)), dq)
-	completions := filled[entropy.CompleteRequest]()
+	check("Directives", err, directives, answer(new(jobs.Directives)), dq)
+	completions := filled[jobs.CompleteRequest]()
 	replies, err := ws.Complete(ctx, completions)
-	check("Complete", err, replies, answer(new([]entropy.CompletionReply)), completions)
-	up := entropy.ArtifactUpload{JobID: "j1", AssignmentID: "a1", SHA256: otherSum, Size: 100, Offset: 50}
+	check("Complete", err, replies, answer(new([]jobs.CompletionReply)), completions)
+	up := jobs.ArtifactUpload{JobID: "j1", AssignmentID: "a1", SHA256: otherSum, Size: 100, Offset: 50}
 	size, err := ws.StageArtifact(ctx, up, bytes.NewReader([]byte(content)))
 	check("StageArtifact", err, size, int64(77), up, content)
 	size, err = ws.StageArtifact(ctx, up, struct{ io.Reader }{strings.NewReader(content)}) // the wrapper hides the reader's length
 	check("StageArtifact", err, size, int64(77), up, content)
 	missing, err := ws.StageArtifacts(ctx, "j1", "a1", strings.NewReader(content))
 	check("StageArtifacts", err, missing, []string{otherSum}, entropy.JobID("j1"), entropy.AssignmentID("a1"), content)
-	lu := entropy.LogUpload{JobID: "j1", AssignmentID: "a1", Stream: "stderr", Offset: 12}
+	lu := jobs.LogUpload{JobID: "j1", AssignmentID: "a1", Stream: "stderr", Offset: 12}
 	size, err = ws.AppendLog(ctx, lu, []byte(content))
 	check("AppendLog", err, size, int64(78), lu, content)
 	blob, err := ws.OpenBlob(ctx, otherSum)
 	check("OpenBlob", err, nil, nil, otherSum)
 	wantContent(t, blob)
-	err = ws.Leave(ctx, entropy.LeaveRequest{Incarnation: 3, Final: true})
-	check("Leave", err, nil, nil, entropy.LeaveRequest{Incarnation: 3, Final: true})
+	err = ws.Leave(ctx, jobs.LeaveRequest{Incarnation: 3, Final: true})
+	check("Leave", err, nil, nil, jobs.LeaveRequest{Incarnation: 3, Final: true})
 }
 
 func wantContent(t *testing.T, r io.ReadCloser) {

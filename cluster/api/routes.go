@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/core"
 )
 
@@ -39,24 +38,24 @@ const (
 )
 
 // kinds maps the roles of non-human callers to access bits.
-var kinds = map[entropy.Role]access{entropy.RoleAdmin: byAdmin, entropy.RoleProducer: byProducer, entropy.RoleWorker: byWorker, entropy.RoleJoin: byJoin,
-	entropy.RoleExecutor: byBus, entropy.RoleSource: byBus, entropy.RoleViewer: byBus, core.RoleStandby: byStandby}
+var kinds = map[core.Role]access{core.RoleAdmin: byAdmin, core.RoleProducer: byProducer, core.RoleWorker: byWorker, core.RoleJoin: byJoin,
+	core.RoleExecutor: byBus, core.RoleSource: byBus, core.RoleViewer: byBus, core.RoleStandby: byStandby}
 
 // levels maps the roles of human users to access bits.
-var levels = map[entropy.Role]access{entropy.RoleAdmin: byAdmin, entropy.RoleOperator: byOperator, entropy.RoleUser: byUser, entropy.RoleViewer: byViewer}
+var levels = map[core.Role]access{core.RoleAdmin: byAdmin, core.RoleOperator: byOperator, core.RoleUser: byUser, core.RoleViewer: byViewer}
 
 // admits reports whether a caller may use the route.
-func (rt route) admits(p entropy.Principal) bool {
-	if p.Role == entropy.RoleJob && rt.access != public {
+func (rt route) admits(p core.Principal) bool {
+	if p.Role == core.RoleJob && rt.access != public {
 		return rt.scope&byJobToken != 0
 	}
 	return rt.access.admits(p)
 }
 
 // admits reports whether the set includes the caller's kind.
-func (a access) admits(p entropy.Principal) bool {
+func (a access) admits(p core.Principal) bool {
 	kind := kinds[p.Role]
-	if p.Role == entropy.RolePerson {
+	if p.Role == core.RolePerson {
 		kind = levels[p.Level]
 	}
 	return a&(kind|byAnybody) != 0

@@ -9,6 +9,9 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -48,7 +51,7 @@ func (s *Server) updateSchedule(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	updater, ok := s.conf.Service.(entropy.ScheduleUpdater)
+	updater, ok := s.conf.Service.(schedules.ScheduleUpdater)
 	if !ok {
 		return entropy.Errorf(entropy.CodeNotFound, "this service cannot update schedules")
 	}
@@ -67,7 +70,7 @@ func (s *Server) listSchedules(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if within := entropy.PrincipalFrom(r.Context()).Within(); within != "" {
+	if within := core.PrincipalFrom(r.Context()).Within(); within != "" {
 		all = slices.DeleteFunc(slices.Clone(all), func(x entropy.ScheduleInfo) bool { return !ofTenant(&x.ScheduleSpec, within) })
 	}
 	shown := make([]entropy.ScheduleInfo, len(all))
@@ -80,14 +83,14 @@ func (s *Server) listSchedules(w *response, r *http.Request) error {
 // scheduleName returns the schedule name from the request path.
 func scheduleName(r *http.Request) (string, error) {
 	name := r.PathValue("name")
-	return name, entropy.ValidateScheduleName(name)
+	return name, schedules.ValidateScheduleName(name)
 }
 
 // scheduleEntity converts "schedule:NAME", with the name that the caller uses, to the entity ID under which that
 // schedule's events are recorded. It returns entity unchanged if it is not a schedule or the schedule was deleted.
 func (s *Server) scheduleEntity(ctx context.Context, entity string) (string, error) {
 	kind, name := entropy.SplitEntity(entity)
-	if kind != entropy.KindSchedule || entropy.ValidateScheduleName(name) != nil {
+	if kind != schedules.KindSchedule || schedules.ValidateScheduleName(name) != nil {
 		return entity, nil
 	}
 	x, err := s.conf.Service.Schedule(ctx, name, 0)
@@ -97,7 +100,7 @@ func (s *Server) scheduleEntity(ctx context.Context, entity string) (string, err
 	case err != nil:
 		return "", err
 	}
-	return entropy.Entity(kind, x.EntityName()), nil
+	return core.Entity(kind, x.EntityName()), nil
 }
 
 // scheduleOf returns the schedule whose events are recorded under entityName, if the caller may see it.
@@ -118,8 +121,8 @@ func (s *Server) scheduleOf(ctx context.Context, entityName string) (entropy.Sch
 
 // pauseSchedulesOf pauses the schedules that a token's holder may no longer run. They would be paused at their next run
 // anyway, but the admin should see the effect immediately.
-func (s *Server) pauseSchedulesOf(ctx context.Context, t *entropy.TokenInfo) error {
-	if t.Role != entropy.RolePerson && t.Role != entropy.RoleAdmin { // no other token can create schedules
+func (s *Server) pauseSchedulesOf(ctx context.Context, t *auth.TokenInfo) error {
+	if t.Role != core.RolePerson && t.Role != core.RoleAdmin { // no other token can create schedules
 		return nil
 	}
 	owner := rights.Holder(t)
@@ -131,7 +134,7 @@ func (s *Server) pauseSchedulesOf(ctx context.Context, t *entropy.TokenInfo) err
 	all, err := s.conf.Service.Schedules(ctx)
 	for i := range all {
 		if x := &all[i]; x.Author().Principal == owner && !x.Paused && (!exists || rights.CheckAuthor(who, &x.ScheduleSpec) != nil) {
-			_, err := s.conf.Service.SetSchedule(ctx, cmp.Or(x.QualifiedName, x.Name), entropy.SchedulePause, op)
+			_, err := s.conf.Service.SetSchedule(ctx, cmp.Or(x.QualifiedName, x.Name), schedules.SchedulePause, op)
 			if err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound {
 				return err
 			}
@@ -143,7 +146,7 @@ func (s *Server) pauseSchedulesOf(ctx context.Context, t *entropy.TokenInfo) err
 func (s *Server) getSchedule(w *response, r *http.Request) error {
 	name, err := scheduleName(r)
 	q := newQuery(r)
-	next := int(q.number("next", 0, entropy.MaxUpcoming))
+	next := int(q.number("next", 0, schedules.MaxUpcoming))
 	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
@@ -160,7 +163,7 @@ func (s *Server) setSchedule(w *response, r *http.Request) error {
 		return err
 	}
 	mode := entropy.ScheduleMode(r.PathValue("mode"))
-	if mode != entropy.SchedulePause && mode != entropy.ScheduleResume && mode != entropy.ScheduleDelete {
+	if mode != schedules.SchedulePause && mode != schedules.ScheduleResume && mode != schedules.ScheduleDelete {
 		return entropy.Errorf(entropy.CodeNotFound, "unknown schedule mode %.40q", string(mode)).WithHint("use pause, resume or delete")
 	}
 	op, err := operation(w, r)

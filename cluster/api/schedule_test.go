@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/schedules"
 )
 
 func (r *recorder) CreateSchedule(_ context.Context, s entropy.ScheduleSpec, op entropy.Operation) (out entropy.ScheduleInfo, err error) {
@@ -46,7 +47,7 @@ func TestScheduleServiceCarriesEveryField(t *testing.T) {
 	check("Schedules", err, all, answer(new([]entropy.ScheduleInfo)))
 	info, err = s.Schedule(ctx, "s-1", 7)
 	check("Schedule", err, info, answer(new(entropy.ScheduleInfo)), "s-1", 7)
-	for _, mode := range []entropy.ScheduleMode{entropy.SchedulePause, entropy.ScheduleResume, entropy.ScheduleDelete} {
+	for _, mode := range []entropy.ScheduleMode{schedules.SchedulePause, schedules.ScheduleResume, schedules.ScheduleDelete} {
 		info, err = s.SetSchedule(ctx, "s-1", mode, op)
 		check("SetSchedule", err, info, answer(new(entropy.ScheduleInfo)), "s-1", mode, op)
 	}

@@ -7,16 +7,20 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // Secrets stores secrets for jobs. Its methods take the caller from the context. It is safe for concurrent use.
 type Secrets interface {
-	Set(ctx context.Context, name string, to entropy.SecretValue) (entropy.SecretInfo, error)
-	Remove(ctx context.Context, name, tenant string) (entropy.SecretInfo, error)
-	List(ctx context.Context) []entropy.SecretInfo
+	Set(ctx context.Context, name string, to auth.SecretValue) (auth.SecretInfo, error)
+	Remove(ctx context.Context, name, tenant string) (auth.SecretInfo, error)
+	List(ctx context.Context) []auth.SecretInfo
 	// Check returns an error if the caller may not use the secrets that spec refers to.
 	Check(ctx context.Context, spec *entropy.JobSpec) error
-	entropy.SecretWorkerService
+	service.SecretWorkerService
 }
 
 // secrets returns the secret store, or an error if there is none.
@@ -32,11 +36,11 @@ func (s *Server) listSecrets(w *response, r *http.Request) error {
 	if err := cmp.Or(noQuery(r), err); err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, entropy.SecretList{Secrets: secrets.List(r.Context())})
+	return answer(w, http.StatusOK, auth.SecretList{Secrets: secrets.List(r.Context())})
 }
 
 func (s *Server) setSecret(w *response, r *http.Request) error {
-	var body entropy.SecretValue
+	var body auth.SecretValue
 	secrets, err := s.secrets()
 	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body), err); err != nil {
 		return err
@@ -64,21 +68,21 @@ func (s *Server) jobSecrets(w *response, r *http.Request) error {
 }
 
 // secretsOf returns the secrets of an assignment of the calling worker. For an actor job, they include the addresses of
-// both control planes of a pair, because workers of earlier releases ignore [entropy.HeaderPlanes].
-func (s *Server) secretsOf(ctx context.Context, held entropy.Held) (entropy.SecretValues, error) {
+// both control planes of a pair, because workers of earlier releases ignore [service.HeaderPlanes].
+func (s *Server) secretsOf(ctx context.Context, held entropy.Held) (auth.SecretValues, error) {
 	secrets, err := s.secrets()
 	if err != nil {
-		return entropy.SecretValues{}, err
+		return auth.SecretValues{}, err
 	}
 	reply, err := secrets.JobSecrets(ctx, held)
-	if planes := addressesOf(s.conf.Pair); planes != "" && reply.Values[entropy.EnvToken] != nil {
-		reply.Values[entropy.EnvServer] = []byte(planes)
+	if planes := addressesOf(s.conf.Pair); planes != "" && reply.Values[jobs.EnvToken] != nil {
+		reply.Values[jobs.EnvServer] = []byte(planes)
 	}
 	return reply, err
 }
 
 // addTokens adds the tokens of the named actors that have no other secrets, so that a wake needs one request less.
-func (s *Server) addTokens(ctx context.Context, reply *entropy.ClaimReply) {
+func (s *Server) addTokens(ctx context.Context, reply *jobs.ClaimReply) {
 	for i := range reply.Assignments {
 		a := &reply.Assignments[i]
 		if a.Spec.Named == nil || len(a.Spec.Secrets) > 0 {
@@ -96,7 +100,7 @@ func (s *Server) addTokens(ctx context.Context, reply *entropy.ClaimReply) {
 }
 
 // ownSecret reports whether the secret with this entity ID belongs to the user's tenant.
-func ownSecret(who entropy.Principal, entity string) bool {
+func ownSecret(who core.Principal, entity string) bool {
 	_, id := entropy.SplitEntity(entity)
 	return strings.HasPrefix(id, who.Tenant+"/")
 }

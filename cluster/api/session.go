@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
 
@@ -42,7 +42,7 @@ func (s *Server) getSession(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	info := entropy.SessionInfo{Role: p.Role, Name: p.Name, Level: p.Level, Tenant: entropy.PrincipalFrom(r.Context()).Tenant,
+	info := core.SessionInfo{Role: p.Role, Name: p.Name, Level: p.Level, Tenant: core.PrincipalFrom(r.Context()).Tenant,
 		May: []string{}, ClusterID: s.conf.ClusterID, Version: s.conf.Version, Address: s.conf.Address}
 	if !until.IsZero() {
 		info.ExpiresAt = &until
@@ -59,7 +59,7 @@ func (s *Server) getSession(w *response, r *http.Request) error {
 }
 
 func (s *Server) openSession(w *response, r *http.Request) error {
-	var req entropy.SessionRequest
+	var req core.SessionRequest
 	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &req)); err != nil {
 		return err
 	}
@@ -86,10 +86,10 @@ func (s *Server) createLogin(w *response, r *http.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
 	}
-	p := entropy.PrincipalFrom(r.Context())
+	p := core.PrincipalFrom(r.Context())
 	code, until, err := s.conf.Auth.LoginCode(cmp.Or(p.Token, p.Name))
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusCreated, entropy.LoginCode{Code: code, Path: "/#login=" + code, ExpiresAt: until.UTC()})
+	return answer(w, http.StatusCreated, core.LoginCode{Code: code, Path: "/#login=" + code, ExpiresAt: until.UTC()})
 }

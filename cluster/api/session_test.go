@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // proves O-2, S-1: a login link works once and signs a browser in as the link's creator. The session is valid only
@@ -14,7 +14,7 @@ import (
 func TestSession(t *testing.T) {
 	w, _ := memoryWorld(t)
 	_, body := w.do(request{method: "POST", path: "/v1/logins", token: w.admin})
-	var login entropy.LoginCode
+	var login core.LoginCode
 	if err := json.Unmarshal([]byte(body), &login); err != nil || !strings.HasSuffix(login.Path, login.Code) || login.Code == "" {
 		t.Fatalf("%s %v", body, err)
 	}
@@ -40,8 +40,8 @@ func TestSession(t *testing.T) {
 		return w.do(request{method: "GET", path: "/v1/session", header: map[string]string{"Cookie": cookie}})
 	}
 	resp, body = get(cookie)
-	var info entropy.SessionInfo
-	if err := json.Unmarshal([]byte(body), &info); err != nil || resp.StatusCode != 200 || info.Role != entropy.RoleAdmin || len(info.May) < 40 {
+	var info core.SessionInfo
+	if err := json.Unmarshal([]byte(body), &info); err != nil || resp.StatusCode != 200 || info.Role != core.RoleAdmin || len(info.May) < 40 {
 		t.Fatalf("%d %s %v", resp.StatusCode, body, err)
 	}
 	for _, route := range info.May {

@@ -7,6 +7,9 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // maxCandidates is the maximum number of matches listed in the error for an ambiguous ID.
@@ -19,7 +22,7 @@ func (s *Server) expandPathID(r *http.Request, of scope) error {
 	case of&ownJob != 0:
 		kinds = jobKinds
 	case of&ownAction != 0:
-		kinds = []string{entropy.KindAction}
+		kinds = []string{actions.KindAction}
 	default:
 		return nil
 	}
@@ -31,15 +34,15 @@ func (s *Server) expandPathID(r *http.Request, of scope) error {
 }
 
 // jobKinds are the entity kinds that a job ID can refer to.
-var jobKinds = []string{entropy.KindJob, entropy.KindArray}
+var jobKinds = []string{entropy.KindJob, jobs.KindArray}
 
 // expandID expands a short ID to its unique match. It returns any other ID unchanged.
 func (s *Server) expandID(ctx context.Context, id string, kinds []string) (string, error) {
-	part, index, short := entropy.Shortened(id)
+	part, index, short := core.Shortened(id)
 	if !short || s.conf.Find == nil {
 		return id, nil
 	}
-	if entropy.PrincipalFrom(ctx).Within() != "" {
+	if core.PrincipalFrom(ctx).Within() != "" {
 		return s.expandOwnID(ctx, id, part, index, kinds)
 	}
 	if exact, err := s.conf.Find(ctx, id, 1, kinds...); err != nil || len(exact) > 0 && exact[0] == id {
@@ -65,7 +68,7 @@ func (s *Server) expandOwnID(ctx context.Context, id, part, index string, kinds 
 		return id, err
 	}
 	found = slices.DeleteFunc(found, func(x string) bool {
-		if slices.Contains(kinds, entropy.KindAction) {
+		if slices.Contains(kinds, actions.KindAction) {
 			return s.mayFollow(ctx, entropy.ActionID(x)) != nil
 		}
 		return s.ownJob(ctx, entropy.JobID(x)) != nil

@@ -13,9 +13,14 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/entropytest"
+	"github.com/entropy-fabric/entropy/internal/workerclient"
 )
 
 // wire is an HTTP transport between a worker and its control plane that records every request, as an eavesdropper would.
@@ -78,15 +83,16 @@ func (w *wire) send(t *testing.T, heard *http.Request, change func(r *http.Reque
 	}
 	defer resp.Body.Close()
 	io.Copy(io.Discard, resp.Body)
-	return resp.StatusCode, resp.Header.Get(entropy.HeaderSignFor)
+	return resp.StatusCode, resp.Header.Get(auth.HeaderSignFor)
 }
 
 // tapped registers a worker that signs its calls, and returns its client and the wire that records them.
-func (w *world) tapped(name entropy.WorkerID) (*entropy.Client, entropy.Registered, *wire) {
+func (w *world) tapped(name entropy.WorkerID) (*workerclient.Client, jobs.Registered, *wire) {
 	w.t.Helper()
 	tap := new(wire)
-	c := w.client(entropy.ClientConfig{Token: w.join, WorkerKey: w.key(name), SigningKey: w.signer(name), HTTPClient: &http.Client{Transport: tap}})
-	reply, err := c.Register(w.t.Context(), entropy.Registration{Nonce: entropy.NewID(), BootID: "boot-" + string(name), SpoolID: "spool-" + string(name), Slots: 1, KeyHash: identity.Hash(w.key(name))})
+	c := w.dialWorker(workerclient.Config{ClientConfig: entropy.ClientConfig{Token: w.join, HTTPClient: &http.Client{Transport: tap}},
+		Key: w.key(name), SigningKey: w.signer(name)})
+	reply, err := c.Register(w.t.Context(), jobs.Registration{Nonce: entropy.NewID(), BootID: "boot-" + string(name), SpoolID: "spool-" + string(name), Slots: 1, KeyHash: identity.Hash(w.key(name))})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -100,7 +106,7 @@ func TestHeardOnTheWire(t *testing.T) {
 	c, reply, tap := w.tapped("w1")
 	other, _, _ := w.tapped("w2")
 	beat := func() error {
-		_, err := c.Heartbeat(t.Context(), entropy.Heartbeat{Incarnation: reply.Incarnation, Seq: 1})
+		_, err := c.Heartbeat(t.Context(), jobs.Heartbeat{Incarnation: reply.Incarnation, Seq: 1})
 		return err
 	}
 	if err := beat(); err != nil {
@@ -120,37 +126,37 @@ func TestHeardOnTheWire(t *testing.T) {
 		return tap.last()
 	}
 	heard = lost()
-	resigned := func(change func(*entropy.Signature), key ed25519.PrivateKey) func(*http.Request) {
+	resigned := func(change func(*auth.Signature), key ed25519.PrivateKey) func(*http.Request) {
 		return func(r *http.Request) {
-			s, err := entropy.ParseSignature(r.Header.Get(entropy.HeaderSignature))
+			s, err := auth.ParseSignature(r.Header.Get(auth.HeaderSignature))
 			if err != nil {
 				t.Fatal(err)
 			}
 			change(&s)
 			if key != nil {
-				r.Header.Del(entropy.HeaderRunKey) // with this header, the server would not check the Ed25519 signature
-				s.Sign(key, entropy.SignedCall{KeyHash: identity.Hash(w.key("w1")), Method: r.Method, Target: entropy.SignedTarget(r.URL), Epoch: r.Header.Get(entropy.HeaderEpoch)})
+				r.Header.Del(auth.HeaderRunKey) // with this header, the server would not check the Ed25519 signature
+				s.Sign(key, auth.SignedCall{KeyHash: identity.Hash(w.key("w1")), Method: r.Method, Target: auth.SignedTarget(r.URL), Epoch: r.Header.Get(service.HeaderEpoch)})
 			}
-			r.Header.Set(entropy.HeaderSignature, s.String())
+			r.Header.Set(auth.HeaderSignature, s.String())
 		}
 	}
 	for name, change := range map[string]func(*http.Request){
-		"the key alone":      func(r *http.Request) { r.Header.Del(entropy.HeaderSignature) },
-		"two signatures":     func(r *http.Request) { r.Header.Add(entropy.HeaderSignature, r.Header.Get(entropy.HeaderSignature)) },
-		"rubbish":            func(r *http.Request) { r.Header.Set(entropy.HeaderSignature, "none") },
+		"the key alone":      func(r *http.Request) { r.Header.Del(auth.HeaderSignature) },
+		"two signatures":     func(r *http.Request) { r.Header.Add(auth.HeaderSignature, r.Header.Get(auth.HeaderSignature)) },
+		"rubbish":            func(r *http.Request) { r.Header.Set(auth.HeaderSignature, "none") },
 		"another worker":     func(r *http.Request) { r.Header.Set("Authorization", "Bearer "+w.key("w2")) },
 		"another path":       func(r *http.Request) { r.URL.Path = "/v1/worker/leave" },
 		"another query":      func(r *http.Request) { r.URL.RawQuery = "x=1" },
-		"another epoch":      func(r *http.Request) { r.Header.Set(entropy.HeaderEpoch, "9") },
+		"another epoch":      func(r *http.Request) { r.Header.Set(service.HeaderEpoch, "9") },
 		"another body":       func(r *http.Request) { r.Body = io.NopCloser(strings.NewReader(`{"incarnation":1,"seq":99}`)) },
-		"another key":        resigned(func(*entropy.Signature) {}, w.signer("w2")),
-		"another nonce":      resigned(func(s *entropy.Signature) { s.Nonce[0]++ }, nil),
-		"another digest":     resigned(func(s *entropy.Signature) { s.Body[0]++ }, nil),
-		"a later time":       resigned(func(s *entropy.Signature) { s.Run.Time++ }, nil),
-		"of another cluster": resigned(func(s *entropy.Signature) { s.Run.ID = "another" }, w.signer("w1")),
+		"another key":        resigned(func(*auth.Signature) {}, w.signer("w2")),
+		"another nonce":      resigned(func(s *auth.Signature) { s.Nonce[0]++ }, nil),
+		"another digest":     resigned(func(s *auth.Signature) { s.Body[0]++ }, nil),
+		"a later time":       resigned(func(s *auth.Signature) { s.Run.Time++ }, nil),
+		"of another cluster": resigned(func(s *auth.Signature) { s.Run.ID = "another" }, w.signer("w1")),
 		"with a join token": func(r *http.Request) {
 			r.Header.Set("Authorization", "Bearer "+w.join)
-			r.Header.Set(entropy.HeaderWorkerKey, w.key("w1"))
+			r.Header.Set(service.HeaderWorkerKey, w.key("w1"))
 			r.URL.Path = "/v1/worker/join"
 		},
 	} {
@@ -172,8 +178,8 @@ func TestHeardOnTheWire(t *testing.T) {
 	if n := admitted.Load(); n != 1 {
 		t.Errorf("one call, sent 50 times at once, was admitted %d times", n)
 	}
-	for name, c := range map[string]*entropy.Client{"w1": c, "w2": other} { // neither worker was locked out
-		if _, err := c.Directives(t.Context(), entropy.DirectivesRequest{Incarnation: reply.Incarnation}); entropy.ErrorCode(err) == entropy.CodeUnauthorized {
+	for name, c := range map[string]*workerclient.Client{"w1": c, "w2": other} { // neither worker was locked out
+		if _, err := c.Directives(t.Context(), jobs.DirectivesRequest{Incarnation: reply.Incarnation}); entropy.ErrorCode(err) == entropy.CodeUnauthorized {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -188,20 +194,20 @@ func TestSignedForAnotherTime(t *testing.T) {
 	begin := time.Unix(1_800_000_000, 0)
 	set(begin)
 	m := entropytest.NewMemory()
-	join, token := newToken(t, entropy.RoleJoin)
+	join, token := newToken(t, core.RoleJoin)
 	open := func() *identity.Authenticator {
-		auth := identity.NewAuthenticator(identity.Config{Now: func() time.Time { return *now.Load() }})
-		auth.Set([]entropy.Token{token})
-		return auth
+		authenticator := identity.NewAuthenticator(identity.Config{Now: func() time.Time { return *now.Load() }})
+		authenticator.Set([]auth.Token{token})
+		return authenticator
 	}
 	w := newWorld(t, m, m, func(c *api.Config) { c.Auth = open() })
 	w.join = join
 	set(begin.Add(time.Hour))
 	c, reply, tap := w.tapped("w1")
-	beat := func(c *entropy.Client) int {
+	beat := func(c *workerclient.Client) int {
 		t.Helper()
 		sent := tap.sent()
-		if _, err := c.Heartbeat(t.Context(), entropy.Heartbeat{Incarnation: reply.Incarnation, Seq: 1}); err != nil {
+		if _, err := c.Heartbeat(t.Context(), jobs.Heartbeat{Incarnation: reply.Incarnation, Seq: 1}); err != nil {
 			t.Error(err)
 		}
 		return tap.sent() - sent
@@ -244,7 +250,7 @@ func TestRepeatedCallWarns(t *testing.T) {
 	m := entropytest.NewMemory()
 	w := newWorld(t, m, m, func(c *api.Config) { c.Now = func() time.Time { return time.Unix(1_800_000_000, 0) } })
 	c, reply, tap := w.tapped("w1")
-	if _, err := c.Heartbeat(t.Context(), entropy.Heartbeat{Incarnation: reply.Incarnation, Seq: 1}); err != nil {
+	if _, err := c.Heartbeat(t.Context(), jobs.Heartbeat{Incarnation: reply.Incarnation, Seq: 1}); err != nil {
 		t.Fatal(err)
 	}
 	const repeats = 70 // more than the burst of 60 failures allowed per address

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
@@ -235,7 +237,7 @@ func (s *slowService) Cancel(ctx context.Context, id entropy.JobID, op entropy.O
 // proves that logs are followed as text until the attempt has ended
 func TestFollowLogs(t *testing.T) {
 	w, m := memoryWorld(t)
-	node := entropy.AsWorker(m, entropytest.Principal("w1"))
+	node := service.AsWorker(m, entropytest.Principal("w1"))
 	submitOne(t, m, "a")
 	a := startJob(t, node)
 	logLine(t, node, a, 0, "one\n")
@@ -254,7 +256,7 @@ func TestFollowLogs(t *testing.T) {
 		t.Fatalf("%q %v", first, err)
 	}
 	logLine(t, node, a, 4, "<script>\x1b[31m\n")
-	if _, err := node.Complete(t.Context(), entropy.CompleteRequest{Incarnation: 1, Items: []entropy.Completion{{JobID: a.JobID, AssignmentID: a.AssignmentID, Outcome: entropy.OutcomeSucceeded}}}); err != nil {
+	if _, err := node.Complete(t.Context(), jobs.CompleteRequest{Incarnation: 1, Items: []jobs.Completion{{JobID: a.JobID, AssignmentID: a.AssignmentID, Outcome: jobs.OutcomeSucceeded}}}); err != nil {
 		t.Fatal(err)
 	}
 	rest, err := io.ReadAll(resp.Body)
@@ -266,26 +268,26 @@ func TestFollowLogs(t *testing.T) {
 	}
 }
 
-func startJob(t testing.TB, node entropy.WorkerService) entropy.Assignment {
+func startJob(t testing.TB, node service.WorkerService) jobs.Assignment {
 	t.Helper()
-	reg, err := node.Register(context.Background(), entropy.Registration{Nonce: entropy.NewID(), KeyHash: entropytest.KeyHash("w1"), BootID: "b", SpoolID: "s", Slots: 1})
+	reg, err := node.Register(context.Background(), jobs.Registration{Nonce: entropy.NewID(), KeyHash: entropytest.KeyHash("w1"), BootID: "b", SpoolID: "s", Slots: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := node.Claim(context.Background(), entropy.ClaimRequest{Incarnation: reg.Incarnation, ClaimSeq: 1, Want: 1})
+	got, err := node.Claim(context.Background(), jobs.ClaimRequest{Incarnation: reg.Incarnation, ClaimSeq: 1, Want: 1})
 	if err != nil || len(got.Assignments) != 1 {
 		t.Fatal(got, err)
 	}
 	a := got.Assignments[0]
-	if _, err := node.Ack(context.Background(), entropy.AckRequest{Incarnation: reg.Incarnation, Items: []entropy.Held{{JobID: a.JobID, AssignmentID: a.AssignmentID}}}); err != nil {
+	if _, err := node.Ack(context.Background(), jobs.AckRequest{Incarnation: reg.Incarnation, Items: []entropy.Held{{JobID: a.JobID, AssignmentID: a.AssignmentID}}}); err != nil {
 		t.Fatal(err)
 	}
 	return a
 }
 
-func logLine(t testing.TB, node entropy.WorkerService, a entropy.Assignment, offset int64, line string) {
+func logLine(t testing.TB, node service.WorkerService, a jobs.Assignment, offset int64, line string) {
 	t.Helper()
-	if _, err := node.AppendLog(context.Background(), entropy.LogUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, Stream: "stdout", Offset: offset}, []byte(line)); err != nil {
+	if _, err := node.AppendLog(context.Background(), jobs.LogUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, Stream: "stdout", Offset: offset}, []byte(line)); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -12,7 +13,7 @@ import (
 // checks. They are repeated here because Config.Service may be another implementation.
 
 func (s *Server) submitter(ctx context.Context) rights.Submitter {
-	return rights.Submitter{Who: entropy.PrincipalFrom(ctx), Actor: callingJob(ctx), Find: s.conf.Service.Job}
+	return rights.Submitter{Who: core.PrincipalFrom(ctx), Actor: callingJob(ctx), Find: s.conf.Service.Job}
 }
 
 // confineJobs fills in the tenant of submissions, and refuses those that the caller may not make.
@@ -29,7 +30,7 @@ func (s *Server) confineJobs(ctx context.Context, subs []entropy.Submission) err
 // confineSchedule is like confineJobs, but checks the job or action that a schedule starts.
 func (s *Server) confineSchedule(ctx context.Context, x *entropy.ScheduleSpec) error {
 	if len(x.Action) > 0 {
-		return rights.CheckAuthor(entropy.PrincipalFrom(ctx), x)
+		return rights.CheckAuthor(core.PrincipalFrom(ctx), x)
 	}
 	subs := []entropy.Submission{{Spec: x.Job}}
 	err := s.confineJobs(ctx, subs)
@@ -39,7 +40,7 @@ func (s *Server) confineSchedule(ctx context.Context, x *entropy.ScheduleSpec) e
 
 // mayPrioritize refuses a priority above the caller's limit.
 func (s *Server) mayPrioritize(ctx context.Context, priority int) error {
-	if entropy.PrincipalFrom(ctx).Within() == "" { // an unconfined caller has no limit, so skip the policy, which the service may lack
+	if core.PrincipalFrom(ctx).Within() == "" { // an unconfined caller has no limit, so skip the policy, which the service may lack
 		return nil
 	}
 	policy, err := s.conf.Service.Policy(ctx)

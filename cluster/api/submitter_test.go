@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
@@ -22,7 +23,7 @@ func TestCustomServiceIsConfined(t *testing.T) {
 	m := entropytest.NewMemory()
 	backend := newWorld(t, m, m, nil).adminClient()
 	w := newWorld(t, backend, m, func(c *api.Config) { c.Secrets = noSecrets{} })
-	ann, olga := w.person("ann", entropy.RoleUser, "blue"), w.person("olga", entropy.RoleOperator, "olga")
+	ann, olga := w.person("ann", core.RoleUser, "blue"), w.person("olga", core.RoleOperator, "olga")
 	const job, schedule = `{"command": ["true"]`, `{"schedule": {"cron": "@yearly", "name": "s", "job": `
 	send := func(token, route, body string, status int, words ...string) {
 		t.Helper()

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/pages"
 	"github.com/entropy-fabric/entropy/internal/rights"
@@ -19,7 +20,7 @@ import (
 func (s *Server) arrayTable(w *response, r *http.Request) error {
 	q := newQuery(r)
 	want := service.TableQuery{Sort: cmp.Or(q.text("sort"), sweep.ColumnMember), Cursor: q.text("cursor"),
-		Limit: cmp.Or(int(q.number("limit", 0, entropy.MaxArray)), 100)}
+		Limit: cmp.Or(int(q.number("limit", 0, jobs.MaxArray)), 100)}
 	array, err := s.array(w, r, q.err())
 	if err != nil {
 		return err
@@ -82,11 +83,11 @@ func (t *tableReader) sorted(ctx context.Context, q service.TableQuery) (table s
 	switch n := t.array.Array.Count; {
 	case err != nil || skip < 0:
 		return table, entropy.Errorf(entropy.CodeInvalid, "invalid cursor").WithHint("use the previous page's next value as the cursor")
-	case n > entropy.MaxArray:
-		return table, entropy.Errorf(entropy.CodeTooLarge, "cannot sort %d members: sorting reads the output of each, and the limit is %d", n, entropy.MaxArray).
+	case n > jobs.MaxArray:
+		return table, entropy.Errorf(entropy.CodeTooLarge, "cannot sort %d members: sorting reads the output of each, and the limit is %d", n, jobs.MaxArray).
 			WithHint("export the table with entropy jobs --array JOB -o csv, and sort the file")
 	}
-	if table, err = t.byMember(ctx, service.TableQuery{Sort: sweep.ColumnMember, Limit: entropy.MaxArray}); err == nil {
+	if table, err = t.byMember(ctx, service.TableQuery{Sort: sweep.ColumnMember, Limit: jobs.MaxArray}); err == nil {
 		err = sweep.Sort(&table, q.Sort)
 	}
 	if table.Rows, table.Next = table.Rows[min(skip, len(table.Rows)):], ""; len(table.Rows) > q.Limit {

@@ -7,35 +7,38 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // Tokens creates, lists and revokes tokens, and enrolls workers. The journal's owner implements it. It is safe for
 // concurrent use. Errors meant for the client are of type [entropy.Error].
 type Tokens interface {
 	// Create creates a token on behalf of the caller in ctx.
-	Create(ctx context.Context, spec entropy.TokenSpec) (entropy.CreatedToken, error)
+	Create(ctx context.Context, spec auth.TokenSpec) (auth.CreatedToken, error)
 	// List returns every token, oldest first.
-	List(ctx context.Context) ([]entropy.TokenInfo, error)
+	List(ctx context.Context) ([]auth.TokenInfo, error)
 	// Revoke revokes a token and cancels its open requests.
-	Revoke(ctx context.Context, id string) (entropy.TokenInfo, error)
+	Revoke(ctx context.Context, id string) (auth.TokenInfo, error)
 	// Rotate gives a token a new secret, which is valid alongside the old one.
-	Rotate(ctx context.Context, id string, r entropy.TokenRotation) (entropy.CreatedToken, error)
+	Rotate(ctx context.Context, id string, r auth.TokenRotation) (auth.CreatedToken, error)
 	// Change changes a user's role or tenant.
-	Change(ctx context.Context, id string, c entropy.TokenChange) (entropy.TokenInfo, error)
+	Change(ctx context.Context, id string, c auth.TokenChange) (auth.TokenInfo, error)
 	// RevokeWorker revokes a worker's key and cancels its open requests.
-	RevokeWorker(ctx context.Context, id entropy.WorkerID) (entropy.RevokedWorker, error)
+	RevokeWorker(ctx context.Context, id entropy.WorkerID) (auth.RevokedWorker, error)
 	// BindWorker associates a public signing key with a worker's credential. From then on, the worker's requests must
 	// be signed with the matching private key.
 	BindWorker(ctx context.Context, id entropy.WorkerID, public [ed25519.PublicKeySize]byte) error
 	// Join enrolls a worker. It counts the use of the token and records the worker's key in one transaction.
 	// Repeating it with the same key returns the same result; a different key fails with CodeConflict.
-	Join(ctx context.Context, who Joining) (entropy.Joined, error)
+	Join(ctx context.Context, who Joining) (auth.Joined, error)
 }
 
 // WorkerRemover is implemented by [Tokens] that can free a worker's name.
 type WorkerRemover interface {
 	// RemoveWorker revokes a worker's key, and lets a new key join under its name.
-	RemoveWorker(ctx context.Context, id entropy.WorkerID) (entropy.RevokedWorker, error)
+	RemoveWorker(ctx context.Context, id entropy.WorkerID) (auth.RevokedWorker, error)
 }
 
 // Joining describes a worker that asks to enroll. Token, Worker and KeyHash come from its credential.
@@ -44,7 +47,7 @@ type Joining struct {
 	Worker   entropy.WorkerID
 	KeyHash  string
 	Hostname string // reported by the worker; for display only
-	// Keyring and Authority are the versions of the cluster's keys and CA that the worker reports; see [entropy.JoinRequest].
+	// Keyring and Authority are the versions of the cluster's keys and CA that the worker reports; see [auth.JoinRequest].
 	Keyring, Authority uint64
 	CSR                string // optional certificate signing request
 }
@@ -63,7 +66,7 @@ func (s *Server) tokens() (Tokens, error) {
 }
 
 func (s *Server) createToken(w *response, r *http.Request) error {
-	var spec entropy.TokenSpec
+	var spec auth.TokenSpec
 	tokens, err := s.tokens()
 	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &spec), spec.Validate(), err, s.checkStandbyToken(&spec)); err != nil {
 		return err
@@ -84,13 +87,13 @@ func (s *Server) listTokens(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, entropy.TokenList{Tokens: list})
+	return answer(w, http.StatusOK, auth.TokenList{Tokens: list})
 }
 
 func (s *Server) revokeToken(w *response, r *http.Request) error {
 	tokens, err := s.tokens()
 	id := r.PathValue("id")
-	if err := cmp.Or(noQuery(r), entropy.ValidateID("token", id), err); err != nil {
+	if err := cmp.Or(noQuery(r), core.ValidateID("token", id), err); err != nil {
 		return err
 	}
 	t, err := tokens.Revoke(r.Context(), id)
@@ -101,20 +104,20 @@ func (s *Server) revokeToken(w *response, r *http.Request) error {
 }
 
 func (s *Server) rotateToken(w *response, r *http.Request) error {
-	var body entropy.TokenRotation
+	var body auth.TokenRotation
 	tokens, err := s.tokens()
 	id := r.PathValue("id")
-	if err := cmp.Or(noQuery(r), entropy.ValidateID("token", id), readJSON(w, r, smallBody, &body), body.Validate(), err); err != nil {
+	if err := cmp.Or(noQuery(r), core.ValidateID("token", id), readJSON(w, r, smallBody, &body), body.Validate(), err); err != nil {
 		return err
 	}
 	return w.result(tokens.Rotate(r.Context(), id, body))
 }
 
 func (s *Server) changeToken(w *response, r *http.Request) error {
-	var body entropy.TokenChange
+	var body auth.TokenChange
 	tokens, err := s.tokens()
 	id := r.PathValue("id")
-	if err := cmp.Or(noQuery(r), entropy.ValidateID("token", id), readJSON(w, r, smallBody, &body), body.Validate(), err); err != nil {
+	if err := cmp.Or(noQuery(r), core.ValidateID("token", id), readJSON(w, r, smallBody, &body), body.Validate(), err); err != nil {
 		return err
 	}
 	t, err := tokens.Change(r.Context(), id, body)
@@ -127,7 +130,7 @@ func (s *Server) changeToken(w *response, r *http.Request) error {
 func (s *Server) revokeWorker(w *response, r *http.Request) error {
 	tokens, err := s.tokens()
 	name := r.PathValue("name")
-	if err := cmp.Or(noQuery(r), entropy.ValidateID("worker name", name), err); err != nil {
+	if err := cmp.Or(noQuery(r), core.ValidateID("worker name", name), err); err != nil {
 		return err
 	}
 	return w.result(tokens.RevokeWorker(r.Context(), entropy.WorkerID(name)))
@@ -135,7 +138,7 @@ func (s *Server) revokeWorker(w *response, r *http.Request) error {
 
 func (s *Server) removeWorker(w *response, r *http.Request) error {
 	name := r.PathValue("name")
-	if err := cmp.Or(noQuery(r), entropy.ValidateID("worker name", name)); err != nil {
+	if err := cmp.Or(noQuery(r), core.ValidateID("worker name", name)); err != nil {
 		return err
 	}
 	remover, ok := s.conf.Tokens.(WorkerRemover)
@@ -147,7 +150,7 @@ func (s *Server) removeWorker(w *response, r *http.Request) error {
 
 // join enrolls a worker and responds with the cluster details that the worker stores permanently.
 func (s *Server) join(w *response, r *http.Request) error {
-	var body entropy.JoinRequest
+	var body auth.JoinRequest
 	tokens, err := s.tokens()
 	if err := cmp.Or(readWorker(w, r, smallBody, &body), err); err != nil {
 		return err
@@ -162,10 +165,10 @@ func (s *Server) join(w *response, r *http.Request) error {
 
 // joining identifies the enrolling worker from the request's credential.
 func (s *Server) joining(r *http.Request, hostname string) (Joining, error) {
-	p := entropy.PrincipalFrom(r.Context())
+	p := core.PrincipalFrom(r.Context())
 	if p.KeyHash == "" {
 		return Joining{}, entropy.Errorf(entropy.CodeInvalid, "a join token alone does not identify the worker").
-			WithHint("send the worker's own key in the header %s", entropy.HeaderWorkerKey)
+			WithHint("send the worker's own key in the header %s", service.HeaderWorkerKey)
 	}
 	if len(hostname) > MaxHostname {
 		return Joining{}, entropy.Errorf(entropy.CodeInvalid, "the hostname has %d bytes, at most %d are allowed", len(hostname), MaxHostname)

@@ -9,9 +9,14 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/entropytest"
+	"github.com/entropy-fabric/entropy/internal/workerclient"
 )
 
 // fakeTokens records its calls and allows one worker to join.
@@ -29,43 +34,43 @@ func (f *fakeTokens) note(v any) {
 	f.asked = append(f.asked, v)
 }
 
-func (f *fakeTokens) Create(ctx context.Context, s entropy.TokenSpec) (entropy.CreatedToken, error) {
+func (f *fakeTokens) Create(ctx context.Context, s auth.TokenSpec) (auth.CreatedToken, error) {
 	f.note(s)
-	return entropy.CreatedToken{TokenInfo: entropy.TokenInfo{ID: "t1", Role: s.Role, CreatedBy: entropy.PrincipalFrom(ctx).String()}, Token: "ent1.c.-.s"}, nil
+	return auth.CreatedToken{TokenInfo: auth.TokenInfo{ID: "t1", Role: s.Role, CreatedBy: core.PrincipalFrom(ctx).String()}, Token: "ent1.c.-.s"}, nil
 }
 
-func (f *fakeTokens) List(context.Context) ([]entropy.TokenInfo, error) {
-	return []entropy.TokenInfo{{ID: "t1"}}, nil
+func (f *fakeTokens) List(context.Context) ([]auth.TokenInfo, error) {
+	return []auth.TokenInfo{{ID: "t1"}}, nil
 }
 
-func (f *fakeTokens) Revoke(_ context.Context, id string) (entropy.TokenInfo, error) {
+func (f *fakeTokens) Revoke(_ context.Context, id string) (auth.TokenInfo, error) {
 	f.note(id)
-	return entropy.TokenInfo{ID: id, State: entropy.TokenIsRevoked}, nil
+	return auth.TokenInfo{ID: id, State: auth.TokenIsRevoked}, nil
 }
 
-func (f *fakeTokens) Change(_ context.Context, id string, c entropy.TokenChange) (entropy.TokenInfo, error) {
-	return entropy.TokenInfo{ID: id, Role: entropy.RolePerson, Level: c.Level, Tenant: c.Tenant}, nil
+func (f *fakeTokens) Change(_ context.Context, id string, c auth.TokenChange) (auth.TokenInfo, error) {
+	return auth.TokenInfo{ID: id, Role: core.RolePerson, Level: c.Level, Tenant: c.Tenant}, nil
 }
 
-func (f *fakeTokens) Rotate(_ context.Context, id string, r entropy.TokenRotation) (entropy.CreatedToken, error) {
+func (f *fakeTokens) Rotate(_ context.Context, id string, r auth.TokenRotation) (auth.CreatedToken, error) {
 	f.note(id + " for " + r.Overlap.D().String())
-	return entropy.CreatedToken{TokenInfo: entropy.TokenInfo{ID: id}, Token: "ent1.c.-.s2"}, nil
+	return auth.CreatedToken{TokenInfo: auth.TokenInfo{ID: id}, Token: "ent1.c.-.s2"}, nil
 }
 
-func (f *fakeTokens) RevokeWorker(_ context.Context, id entropy.WorkerID) (entropy.RevokedWorker, error) {
+func (f *fakeTokens) RevokeWorker(_ context.Context, id entropy.WorkerID) (auth.RevokedWorker, error) {
 	f.note(id)
-	return entropy.RevokedWorker{WorkerID: id}, nil
+	return auth.RevokedWorker{WorkerID: id}, nil
 }
 
-func (f *fakeTokens) Join(_ context.Context, who api.Joining) (entropy.Joined, error) {
+func (f *fakeTokens) Join(_ context.Context, who api.Joining) (auth.Joined, error) {
 	f.note(who)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.joined.Worker != "" && f.joined.KeyHash != who.KeyHash {
-		return entropy.Joined{}, entropy.Errorf(entropy.CodeConflict, "the seat is taken")
+		return auth.Joined{}, entropy.Errorf(entropy.CodeConflict, "the seat is taken")
 	}
 	f.joined = who
-	return entropy.Joined{ClusterID: "c", WorkerID: who.Worker}, nil
+	return auth.Joined{ClusterID: "c", WorkerID: who.Worker}, nil
 }
 
 func (f *fakeTokens) calls() int {
@@ -82,7 +87,7 @@ func tokenWorld(t *testing.T) (*world, *fakeTokens) {
 // proves C-1, S-2: a joining worker's identity comes only from its credentials, and registration cannot bypass the join check.
 func TestJoinRoute(t *testing.T) {
 	w, f := tokenWorld(t)
-	joined, err := w.workerClient("w1").Join(t.Context(), entropy.JoinRequest{Hostname: "h1"})
+	joined, err := w.workerClient("w1").Join(t.Context(), auth.JoinRequest{Hostname: "h1"})
 	if err != nil || joined.WorkerID != "w1" {
 		t.Fatal(joined, err)
 	}
@@ -91,15 +96,15 @@ func TestJoinRoute(t *testing.T) {
 		t.Errorf("%+v %v", f.joined, err)
 	}
 	w.knowWorker("w1")
-	if _, err := w.client(entropy.ClientConfig{WorkerKey: w.key("w1")}).Join(t.Context(), entropy.JoinRequest{}); err != nil || f.joined.Token != "" || f.joined.Worker != "w1" {
+	if _, err := w.dialWorker(workerclient.Config{Key: w.key("w1")}).Join(t.Context(), auth.JoinRequest{}); err != nil || f.joined.Token != "" || f.joined.Worker != "w1" {
 		t.Errorf("by its key alone: %+v %v", f.joined, err)
 	}
-	_, err = w.workerClient("w2").Register(t.Context(), entropy.Registration{Nonce: "n", BootID: "b", SpoolID: "s", Slots: 1, KeyHash: identity.Hash(w.key("w2"))})
+	_, err = w.workerClient("w2").Register(t.Context(), jobs.Registration{Nonce: "n", BootID: "b", SpoolID: "s", Slots: 1, KeyHash: identity.Hash(w.key("w2"))})
 	if entropy.ErrorCode(err) != entropy.CodeConflict {
 		t.Errorf("a registration that is not let in: %v", err)
 	}
 	gone := newWorld(t, entropytest.NewMemory(), entropytest.NewMemory(), nil)
-	if _, err := gone.workerClient("w1").Join(t.Context(), entropy.JoinRequest{}); entropy.ErrorCode(err) != entropy.CodeNotFound {
+	if _, err := gone.workerClient("w1").Join(t.Context(), auth.JoinRequest{}); entropy.ErrorCode(err) != entropy.CodeNotFound {
 		t.Errorf("where nobody lets in: %v", err)
 	}
 }
@@ -108,7 +113,7 @@ func TestJoinRoute(t *testing.T) {
 func TestTokenRoutes(t *testing.T) {
 	w, f := tokenWorld(t)
 	c := w.adminClient()
-	spec := entropy.TokenSpec{Role: entropy.RoleJoin, Uses: 3, Note: "n", TTL: entropy.Duration(time.Hour)}
+	spec := auth.TokenSpec{Role: core.RoleJoin, Uses: 3, Note: "n", TTL: entropy.Duration(time.Hour)}
 	made, err := c.CreateToken(t.Context(), spec)
 	if err != nil || made.Token != "ent1.c.-.s" || !reflect.DeepEqual(f.asked[0], spec) || made.CreatedBy != "admin:"+w.adminToken.ID {
 		t.Errorf("%+v %v, asked %+v", made, err, f.asked)
@@ -118,7 +123,7 @@ func TestTokenRoutes(t *testing.T) {
 		t.Errorf("%+v %v", list, err)
 	}
 	revoked, err := c.RevokeToken(t.Context(), "t1")
-	if err != nil || revoked.State != entropy.TokenIsRevoked || f.asked[1] != "t1" {
+	if err != nil || revoked.State != auth.TokenIsRevoked || f.asked[1] != "t1" {
 		t.Errorf("%+v %v", revoked, err)
 	}
 }
@@ -126,7 +131,7 @@ func TestTokenRoutes(t *testing.T) {
 // proves bad input: malformed token and join requests never reach the service.
 func TestTokenBadInput(t *testing.T) {
 	w, f := tokenWorld(t)
-	key := map[string]string{entropy.HeaderWorkerKey: w.key("w1")}
+	key := map[string]string{service.HeaderWorkerKey: w.key("w1")}
 	for name, c := range map[string]struct {
 		q      request
 		status int
@@ -144,7 +149,7 @@ func TestTokenBadInput(t *testing.T) {
 		"no key":        {request{method: "POST", path: "/v1/worker/join", token: w.join, body: `{"hostname":"h"}`}, 400},
 		"long hostname": {request{method: "POST", path: "/v1/worker/join", token: w.join, header: key, body: `{"hostname":"` + strings.Repeat("h", 256) + `"}`}, 400},
 		"a name":        {request{method: "POST", path: "/v1/worker/join", token: w.join, header: key, body: `{"hostname":"h","worker_id":"w9"}`}, 400},
-		"bad key":       {request{method: "POST", path: "/v1/worker/join", token: w.join, header: map[string]string{entropy.HeaderWorkerKey: "x"}, body: `{"hostname":"h"}`}, 401},
+		"bad key":       {request{method: "POST", path: "/v1/worker/join", token: w.join, header: map[string]string{service.HeaderWorkerKey: "x"}, body: `{"hostname":"h"}`}, 401},
 		"not by admin":  {request{method: "POST", path: "/v1/worker/join", token: w.admin, body: `{"hostname":"h"}`}, 403},
 		"not by worker": {request{method: "POST", path: "/v1/tokens", token: w.knowWorker("w8"), body: `{"role":"admin"}`}, 403},
 		"not by joiner": {request{method: "POST", path: "/v1/tokens", token: w.join, body: `{"role":"admin"}`}, 403},
@@ -162,18 +167,18 @@ func TestTokenBadInput(t *testing.T) {
 // token, provided that the cluster ID and the pin are correct.
 func TestTicketAsCredential(t *testing.T) {
 	m := entropytest.NewMemory()
-	auth := identity.NewAuthenticator(identity.Config{ClusterID: "c1", CAPin: strings.Repeat("ab", 32)})
-	w := newWorld(t, m, m, func(c *api.Config) { c.Auth = auth })
-	auth.Set([]entropy.Token{w.adminToken})
+	authenticator := identity.NewAuthenticator(identity.Config{ClusterID: "c1", CAPin: strings.Repeat("ab", 32)})
+	w := newWorld(t, m, m, func(c *api.Config) { c.Auth = authenticator })
+	authenticator.Set([]auth.Token{w.adminToken})
 	for name, c := range map[string]struct {
-		ticket entropy.Ticket
+		ticket auth.Ticket
 		status int
 	}{
-		"right":           {entropy.Ticket{ClusterID: "c1", CAPin: strings.Repeat("ab", 32), Secret: w.admin}, 200},
-		"no pin":          {entropy.Ticket{ClusterID: "c1", Secret: w.admin}, 200},
-		"another cluster": {entropy.Ticket{ClusterID: "c2", Secret: w.admin}, 401},
-		"another pin":     {entropy.Ticket{ClusterID: "c1", CAPin: strings.Repeat("ac", 32), Secret: w.admin}, 401},
-		"nested":          {entropy.Ticket{ClusterID: "c1", Secret: entropy.Ticket{ClusterID: "c1", Secret: w.admin}.String()}, 401},
+		"right":           {auth.Ticket{ClusterID: "c1", CAPin: strings.Repeat("ab", 32), Secret: w.admin}, 200},
+		"no pin":          {auth.Ticket{ClusterID: "c1", Secret: w.admin}, 200},
+		"another cluster": {auth.Ticket{ClusterID: "c2", Secret: w.admin}, 401},
+		"another pin":     {auth.Ticket{ClusterID: "c1", CAPin: strings.Repeat("ac", 32), Secret: w.admin}, 401},
+		"nested":          {auth.Ticket{ClusterID: "c1", Secret: auth.Ticket{ClusterID: "c1", Secret: w.admin}.String()}, 401},
 	} {
 		if resp, body := w.do(request{method: "GET", path: "/v1/status", token: c.ticket.String()}); resp.StatusCode != c.status {
 			t.Errorf("%s: status %d, want %d: %s", name, resp.StatusCode, c.status, body)

@@ -7,12 +7,14 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // Transfers resumes uploads, and lists the results of other jobs that a job takes as inputs.
 type Transfers interface {
-	entropy.BlobResumer
-	entropy.ResultWorkerService
+	jobs.BlobResumer
+	jobs.ResultWorkerService
 }
 
 func (s *Server) needTransfers() error {
@@ -45,7 +47,7 @@ func (s *Server) resumeBlob(w *response, r *http.Request) error {
 	}); err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, entropy.Stored{Size: arrived})
+	return answer(w, http.StatusOK, service.Stored{Size: arrived})
 }
 
 func (s *Server) jobResults(w *response, r *http.Request) error {

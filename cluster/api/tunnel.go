@@ -12,12 +12,13 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // Tunnels connects clients to workers. The control plane implements it.
 type Tunnels interface {
-	entropy.TunnelService
-	entropy.TunnelWorkerService
+	jobs.TunnelService
+	jobs.TunnelWorkerService
 }
 
 // tunnelIdle is the idle timeout of a tunnel. Both ends send keep-alives far more often.
@@ -26,18 +27,18 @@ const tunnelIdle = 2 * time.Minute
 var errNoTunnels = entropy.Errorf(entropy.CodeNotFound, "this control plane does not support tunnels")
 
 func wantsTunnel(r *http.Request) error {
-	if strings.EqualFold(r.Header.Get("Upgrade"), entropy.UpgradeTunnel) {
+	if strings.EqualFold(r.Header.Get("Upgrade"), service.UpgradeTunnel) {
 		return nil
 	}
 	return &statusError{status: http.StatusUpgradeRequired, Err: entropy.Errorf(entropy.CodeInvalid, "this route requires a connection upgrade").
-		WithHint("use entropy run or entropy forward, or send Connection: Upgrade and Upgrade: %s", entropy.UpgradeTunnel)}
+		WithHint("use entropy run or entropy forward, or send Connection: Upgrade and Upgrade: %s", service.UpgradeTunnel)}
 }
 
 // openTunnel connects a client to a job on a worker.
 func (s *Server) openTunnel(w *response, r *http.Request) error {
 	id, err := jobID(r)
 	q := newQuery(r)
-	t := entropy.TunnelRequest{JobID: id, Port: int(q.number("port", 0, 65535)), After: int(q.number("after", 0, math.MaxInt32)), Wait: q.wait("wait")}
+	t := jobs.TunnelRequest{JobID: id, Port: int(q.number("port", 0, 65535)), After: int(q.number("after", 0, math.MaxInt32)), Wait: q.wait("wait")}
 	if err := cmp.Or(err, q.err(), wantsTunnel(r)); err != nil {
 		return err
 	}
@@ -51,10 +52,10 @@ func (s *Server) execInJob(w *response, r *http.Request) error {
 	if err := cmp.Or(err, noQuery(r), readJSON(w, r, smallBody, &x), wantsTunnel(r)); err != nil {
 		return err
 	}
-	return s.serveTunnel(w, r, entropy.TunnelRequest{JobID: id, Exec: &x})
+	return s.serveTunnel(w, r, jobs.TunnelRequest{JobID: id, Exec: &x})
 }
 
-func (s *Server) serveTunnel(w *response, r *http.Request, t entropy.TunnelRequest) error {
+func (s *Server) serveTunnel(w *response, r *http.Request, t jobs.TunnelRequest) error {
 	if s.conf.Tunnels == nil {
 		return errNoTunnels
 	}
@@ -66,7 +67,7 @@ func (s *Server) serveTunnel(w *response, r *http.Request, t entropy.TunnelReque
 }
 
 func (s *Server) tunnelOrders(w *response, r *http.Request) error {
-	var body entropy.TunnelPoll
+	var body jobs.TunnelPoll
 	if err := readWorker(w, r, batchBody, &body); err != nil {
 		return err
 	}
@@ -105,7 +106,7 @@ func (s *Server) connect(w *response, r *http.Request, other io.ReadWriteCloser)
 	_ = conn.SetDeadline(time.Time{}) // clear the HTTP server's request deadlines
 	header := w.Header().Clone()
 	header.Set("Connection", "Upgrade")
-	header.Set("Upgrade", entropy.UpgradeTunnel)
+	header.Set("Upgrade", service.UpgradeTunnel)
 	fmt.Fprintf(buffered, "HTTP/1.1 101 Switching Protocols\r\n")
 	_ = header.Write(buffered)
 	fmt.Fprint(buffered, "\r\n")

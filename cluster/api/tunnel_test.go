@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
@@ -14,7 +15,7 @@ import (
 // mirror is a fake tunnel service that connects a client to a worker through an in-memory pipe.
 type mirror struct{ worker chan io.ReadWriteCloser }
 
-func (m mirror) OpenTunnel(_ context.Context, r entropy.TunnelRequest) (io.ReadWriteCloser, error) {
+func (m mirror) OpenTunnel(_ context.Context, r jobs.TunnelRequest) (io.ReadWriteCloser, error) {
 	if r.JobID != "j1" || r.Port != 8888 {
 		return nil, entropy.Errorf(entropy.CodeConflict, "job %s does not run", r.JobID)
 	}
@@ -23,8 +24,8 @@ func (m mirror) OpenTunnel(_ context.Context, r entropy.TunnelRequest) (io.ReadW
 	return client, nil
 }
 
-func (m mirror) TunnelOrders(ctx context.Context, q entropy.TunnelPoll) (entropy.TunnelOrders, error) {
-	return entropy.TunnelOrders{Orders: []entropy.TunnelOrder{{ID: "t1", JobID: q.Abandoned[0].JobID}}}, nil
+func (m mirror) TunnelOrders(ctx context.Context, q jobs.TunnelPoll) (jobs.TunnelOrders, error) {
+	return jobs.TunnelOrders{Orders: []jobs.TunnelOrder{{ID: "t1", JobID: q.Abandoned[0].JobID}}}, nil
 }
 
 func (m mirror) AnswerTunnel(context.Context, string) (io.ReadWriteCloser, error) {
@@ -39,11 +40,11 @@ func TestTunnelOverHTTP(t *testing.T) {
 	client := w.adminClient()
 	w.knowWorker("w1")
 	worker := w.workerClient("w1")
-	orders, err := worker.TunnelOrders(t.Context(), entropy.TunnelPoll{Abandoned: []entropy.Held{{JobID: "j1", AssignmentID: "a1"}}})
+	orders, err := worker.TunnelOrders(t.Context(), jobs.TunnelPoll{Abandoned: []entropy.Held{{JobID: "j1", AssignmentID: "a1"}}})
 	if err != nil || len(orders.Orders) != 1 || orders.Orders[0].JobID != "j1" {
 		t.Fatalf("orders %+v, %v", orders, err)
 	}
-	near, err := client.OpenTunnel(t.Context(), entropy.TunnelRequest{JobID: "j1", Port: 8888})
+	near, err := client.OpenTunnel(t.Context(), jobs.TunnelRequest{JobID: "j1", Port: 8888})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +59,7 @@ func TestTunnelOverHTTP(t *testing.T) {
 			t.Errorf("%q came through, %v", got, err)
 		}
 	}
-	if _, err := client.OpenTunnel(t.Context(), entropy.TunnelRequest{JobID: "j2", Port: 1}); entropy.ErrorCode(err) != entropy.CodeConflict {
+	if _, err := client.OpenTunnel(t.Context(), jobs.TunnelRequest{JobID: "j2", Port: 1}); entropy.ErrorCode(err) != entropy.CodeConflict {
 		t.Errorf("a job that does not run: %v", err)
 	}
 	w.want(request{method: "GET", path: "/v1/jobs/j1/tunnel?port=8888", token: w.admin}, 426, "Upgrade")

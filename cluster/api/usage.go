@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 var errNoUsage = entropy.Errorf(entropy.CodeNotFound, "this server does not record resource use").WithHint("send the request to the control plane")
@@ -20,7 +21,7 @@ func (s *Server) getUsage(w *response, r *http.Request) error {
 		}
 		return at
 	}
-	query := entropy.UsageQuery{By: q.text("by"), Tenant: q.text("tenant"), Since: moment("since"), Until: moment("until")}
+	query := service.UsageQuery{By: q.text("by"), Tenant: q.text("tenant"), Since: moment("since"), Until: moment("until")}
 	if err := cmp.Or(q.err(), ownTenant(r.Context(), &query.Tenant)); err != nil {
 		return err
 	}

@@ -7,7 +7,11 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 	"github.com/entropy-fabric/entropy/internal/format/sendactor"
 	"github.com/entropy-fabric/entropy/internal/rights"
@@ -23,8 +27,8 @@ func (s *Server) shown(ctx context.Context, j *entropy.Job) *entropy.Job {
 
 func shownJob(ctx context.Context, records rights.Records, j *entropy.Job) *entropy.Job {
 	j = hideChanges(ctx, records, j)
-	who := entropy.PrincipalFrom(ctx)
-	if j != nil && j.Spec.Named != nil && j.Actor != nil && !redact.SeesAll(who) && (who.Level == entropy.RoleViewer || who.Tenant != j.TenantName()) {
+	who := core.PrincipalFrom(ctx)
+	if j != nil && j.Spec.Named != nil && j.Actor != nil && !redact.SeesAll(who) && (who.Level == core.RoleViewer || who.Tenant != j.TenantName()) {
 		j = new(*j)
 		j.Actor = new(*j.Actor)
 		j.Actor.LastError, j.Actor.Turns = "", nil // a turn's error may quote a message
@@ -60,7 +64,7 @@ func (s *Server) shownAll(ctx context.Context, jobs []*entropy.Job) []*entropy.J
 }
 
 func shownSchedule(ctx context.Context, x entropy.ScheduleInfo) entropy.ScheduleInfo {
-	if who := entropy.PrincipalFrom(ctx); !redact.SeesAll(who) && !rights.Is(who, x.Author().Principal, x.Author().At) {
+	if who := core.PrincipalFrom(ctx); !redact.SeesAll(who) && !rights.Is(who, x.Author().Principal, x.Author().At) {
 		x.Job.Env = hide(x.Job.Env)
 		x.Action, _ = redact.Requests(x.Action)
 	}
@@ -70,7 +74,7 @@ func shownSchedule(ctx context.Context, x entropy.ScheduleInfo) entropy.Schedule
 // shownAction returns an action redacted for the caller. A producer gets another's action if it repeats the request.
 // Replaying an action gives no right to its reply.
 func shownAction(ctx context.Context, x entropy.ActionInfo) entropy.ActionInfo {
-	who := entropy.PrincipalFrom(ctx)
+	who := core.PrincipalFrom(ctx)
 	switch {
 	case !rights.IsAdmin(who) && (!rights.Requested(who, &x.Action) || sendactor.ReplayOf(x.Request) != ""):
 		x.Action = *redact.ActionReplies(redact.Action(&x.Action))
@@ -82,7 +86,7 @@ func shownAction(ctx context.Context, x entropy.ActionInfo) entropy.ActionInfo {
 
 // shownSuggestion returns a rule's suggestion redacted for the caller.
 func shownSuggestion(ctx context.Context, s entropy.Suggestion) entropy.Suggestion {
-	if redact.SeesAll(entropy.PrincipalFrom(ctx)) {
+	if redact.SeesAll(core.PrincipalFrom(ctx)) {
 		return s
 	}
 	return redact.Suggestion(s)
@@ -90,7 +94,7 @@ func shownSuggestion(ctx context.Context, s entropy.Suggestion) entropy.Suggesti
 
 // shownLetter returns a dead letter redacted for the caller.
 func shownLetter(ctx context.Context, d *entropy.DeadLetter) *entropy.DeadLetter {
-	if d == nil || redact.SeesAll(entropy.PrincipalFrom(ctx)) {
+	if d == nil || redact.SeesAll(core.PrincipalFrom(ctx)) {
 		return d
 	}
 	c := *d
@@ -114,10 +118,10 @@ func hide(env map[string]string) map[string]string {
 
 // reader returns a [redact.Reader] that redacts events for the caller.
 func (s *Server) reader(ctx context.Context) redact.Reader {
-	who := entropy.PrincipalFrom(ctx)
+	who := core.PrincipalFrom(ctx)
 	return redact.Reader{Principal: who, Wrote: func(e *entropy.Event) bool {
 		switch kind, id := entropy.SplitEntity(e.EntityID); kind {
-		case entropy.KindJob, entropy.KindArray:
+		case entropy.KindJob, jobs.KindArray:
 			j, err := s.conf.Service.Job(ctx, entropy.JobID(id))
 			if err != nil || e.TS.Before(j.OwnedSince()) { // older events: a pruned job had this ID, or the job had another owner
 				return false
@@ -127,13 +131,13 @@ func (s *Server) reader(ctx context.Context) redact.Reader {
 				return own
 			}
 			return rights.SetVariables(ctx, s.conf.Service, who, j)
-		case entropy.KindSchedule:
+		case schedules.KindSchedule:
 			x, err := s.scheduleOf(ctx, id)
 			return err == nil && rights.Is(who, x.Author().Principal, x.Author().At) && e.Version >= x.Author().Version
 		case jobs.KindActorKind:
 			var k jobs.ActorKind
 			return json.Unmarshal(e.Attrs, &k) == nil && rights.Is(who, k.Owner, k.OwnedSince)
-		case entropy.KindAction:
+		case actions.KindAction:
 			x, err := s.conf.Service.Action(ctx, entropy.ActionID(id))
 			return err == nil && !e.TS.Before(x.CreatedAt) && rights.WroteAction(who, &x.Action)
 		}
@@ -143,13 +147,13 @@ func (s *Server) reader(ctx context.Context) redact.Reader {
 
 // readLedger returns a page of the ledger, redacted for the caller. If some events are hidden from the caller, it reads
 // more to fill the page, so only the last page is short.
-func (s *Server) readLedger(ctx context.Context, in entropy.IngestService, f entropy.LedgerFilter) (entropy.LedgerPage, error) {
+func (s *Server) readLedger(ctx context.Context, in entropy.IngestService, f entropy.LedgerFilter) (analysis.LedgerPage, error) {
 	reader := s.reader(ctx)
 	page, err := in.Ledger(ctx, f)
 	if err != nil || redact.SeesAll(reader.Principal) {
 		return page, err
 	}
-	shown := entropy.LedgerPage{Entries: []entropy.LedgerEntry{}, Next: page.Next}
+	shown := analysis.LedgerPage{Entries: []analysis.LedgerEntry{}, Next: page.Next}
 	for want := len(page.Entries); len(page.Entries) > 0; {
 		for _, entry := range page.Entries {
 			if shownEntry(reader, &entry) {
@@ -161,16 +165,16 @@ func (s *Server) readLedger(ctx context.Context, in entropy.IngestService, f ent
 		}
 		f.After, f.Limit = page.Next, want-len(shown.Entries)
 		if page, err = in.Ledger(ctx, f); err != nil {
-			return entropy.LedgerPage{}, err
+			return analysis.LedgerPage{}, err
 		}
 	}
 	return shown, nil
 }
 
 // shownEntry redacts an entry of the ledger, and reports whether the reader may see it.
-func shownEntry(reader redact.Reader, entry *entropy.LedgerEntry) bool {
-	journaled := entry.Origin == entropy.OriginJournal
-	if !journaled && !bytes.Contains(entry.Event, []byte(entropy.SuggestedType)) {
+func shownEntry(reader redact.Reader, entry *analysis.LedgerEntry) bool {
+	journaled := entry.Origin == analysis.OriginJournal
+	if !journaled && !bytes.Contains(entry.Event, []byte(analysis.SuggestedType)) {
 		return true
 	}
 	var e entropy.Event

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // readWorker reads the body of a worker's call.
@@ -17,20 +20,20 @@ func readWorker(w *response, r *http.Request, limit int64, v any) error {
 
 // registerWorker registers a worker. The name and key come from the credential, and the body must match them.
 func (s *Server) registerWorker(w *response, r *http.Request) error {
-	var reg entropy.Registration
+	var reg jobs.Registration
 	if err := readWorker(w, r, batchBody, &reg); err != nil {
 		return err
 	}
-	p := entropy.PrincipalFrom(r.Context())
+	p := core.PrincipalFrom(r.Context())
 	if p.KeyHash == "" {
 		return entropy.Errorf(entropy.CodeInvalid, "a join token alone does not identify the worker").
-			WithHint("send the worker's own key in the header %s", entropy.HeaderWorkerKey)
+			WithHint("send the worker's own key in the header %s", service.HeaderWorkerKey)
 	}
 	if reg.KeyHash != p.KeyHash {
 		return entropy.Errorf(entropy.CodeForbidden, "key_hash is not the hash of the key that was presented").
 			WithHint("send the SHA-256, in hex, of the worker's own key")
 	}
-	if p.Role == entropy.RoleJoin && s.conf.Tokens != nil { // enforce the join token's limits
+	if p.Role == core.RoleJoin && s.conf.Tokens != nil { // enforce the join token's limits
 		who, err := s.joining(r, reg.Hostname)
 		if err != nil {
 			return err
@@ -57,11 +60,11 @@ func (s *Server) registerWorker(w *response, r *http.Request) error {
 
 // clampWait limits d to the range from 0 to MaxWait.
 func clampWait(d entropy.Duration) entropy.Duration {
-	return max(0, min(d, entropy.Duration(entropy.MaxWait)))
+	return max(0, min(d, entropy.Duration(service.MaxWait)))
 }
 
 func (s *Server) claim(w *response, r *http.Request) error {
-	var body entropy.ClaimRequest
+	var body jobs.ClaimRequest
 	if err := readWorker(w, r, smallBody, &body); err != nil {
 		return err
 	}
@@ -75,7 +78,7 @@ func (s *Server) claim(w *response, r *http.Request) error {
 }
 
 func (s *Server) ack(w *response, r *http.Request) error {
-	var body entropy.AckRequest
+	var body jobs.AckRequest
 	if err := readWorker(w, r, batchBody, &body); err != nil {
 		return err
 	}
@@ -90,11 +93,11 @@ func (s *Server) ack(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, entropy.ItemResults{Results: results})
+	return answer(w, http.StatusOK, service.ItemResults{Results: results})
 }
 
 func (s *Server) refuse(w *response, r *http.Request) error {
-	var body entropy.RefuseRequest
+	var body jobs.RefuseRequest
 	if err := readWorker(w, r, 4*batchBody, &body); err != nil {
 		return err
 	}
@@ -105,11 +108,11 @@ func (s *Server) refuse(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, entropy.ItemResults{Results: results})
+	return answer(w, http.StatusOK, service.ItemResults{Results: results})
 }
 
 func (s *Server) heartbeat(w *response, r *http.Request) error {
-	var body entropy.Heartbeat
+	var body jobs.Heartbeat
 	if err := readWorker(w, r, 4*batchBody, &body); err != nil {
 		return err
 	}
@@ -123,13 +126,13 @@ func (s *Server) heartbeat(w *response, r *http.Request) error {
 		return err
 	}
 	if s.conf.Pair != nil {
-		reply.Witness = s.conf.Pair.WitnessOrder(entropy.PrincipalFrom(r.Context()).Name)
+		reply.Witness = s.conf.Pair.WitnessOrder(core.PrincipalFrom(r.Context()).Name)
 	}
 	return answer(w, http.StatusOK, reply)
 }
 
 func (s *Server) directives(w *response, r *http.Request) error {
-	var body entropy.DirectivesRequest
+	var body jobs.DirectivesRequest
 	if err := readWorker(w, r, smallBody, &body); err != nil {
 		return err
 	}
@@ -138,7 +141,7 @@ func (s *Server) directives(w *response, r *http.Request) error {
 }
 
 func (s *Server) complete(w *response, r *http.Request) error {
-	var body entropy.CompleteRequest
+	var body jobs.CompleteRequest
 	if err := readWorker(w, r, largeBody, &body); err != nil {
 		return err
 	}
@@ -146,8 +149,8 @@ func (s *Server) complete(w *response, r *http.Request) error {
 		return err
 	}
 	for i := range body.Items {
-		if n := len(body.Items[i].Result); n > entropy.MaxResult {
-			return entropy.Errorf(entropy.CodeTooLarge, "items[%d].result has %d bytes, at most %d are allowed", i, n, entropy.MaxResult).
+		if n := len(body.Items[i].Result); n > jobs.MaxResult {
+			return entropy.Errorf(entropy.CodeTooLarge, "items[%d].result has %d bytes, at most %d are allowed", i, n, jobs.MaxResult).
 				WithHint("save large results as artifacts")
 		}
 	}
@@ -155,11 +158,11 @@ func (s *Server) complete(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, entropy.CompletionReplies{Results: replies})
+	return answer(w, http.StatusOK, service.CompletionReplies{Results: replies})
 }
 
 func (s *Server) leave(w *response, r *http.Request) error {
-	var body entropy.LeaveRequest
+	var body jobs.LeaveRequest
 	if err := readWorker(w, r, smallBody, &body); err != nil {
 		return err
 	}
@@ -173,7 +176,7 @@ func (s *Server) leave(w *response, r *http.Request) error {
 // placement parses the job and offset parameters of an upload.
 func placement(q *query) (entropy.JobID, int64) {
 	job, offset := q.text("job"), q.number("offset", 0, math.MaxInt64)
-	if err := entropy.ValidateID("job", job); err != nil {
+	if err := core.ValidateID("job", job); err != nil {
 		q.bad("%v", err)
 	}
 	return entropy.JobID(job), offset
@@ -181,14 +184,14 @@ func placement(q *query) (entropy.JobID, int64) {
 
 func (s *Server) stageArtifact(w *response, r *http.Request) error {
 	q := newQuery(r)
-	u := entropy.ArtifactUpload{AssignmentID: entropy.AssignmentID(r.PathValue("assignment")), SHA256: r.PathValue("sha256")}
+	u := jobs.ArtifactUpload{AssignmentID: entropy.AssignmentID(r.PathValue("assignment")), SHA256: r.PathValue("sha256")}
 	u.JobID, u.Offset = placement(q)
 	u.Size = q.number("size", 0, s.conf.MaxFile)
 	u.Changes = q.number("changes", 0, 1<<60)
 	if u.Offset > u.Size {
 		q.bad("offset %d is past the size %d", u.Offset, u.Size)
 	}
-	if err := cmp.Or(q.err(), checkHash(u.SHA256), entropy.ValidateID("assignment", string(u.AssignmentID))); err != nil {
+	if err := cmp.Or(q.err(), checkHash(u.SHA256), core.ValidateID("assignment", string(u.AssignmentID))); err != nil {
 		return err
 	}
 	body, err := s.upload(w, r, u.Size-u.Offset)
@@ -199,21 +202,21 @@ func (s *Server) stageArtifact(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, entropy.Stored{Size: staged})
+	return answer(w, http.StatusOK, service.Stored{Size: staged})
 }
 
 func (s *Server) appendLog(w *response, r *http.Request) error {
 	q := newQuery(r)
-	u := entropy.LogUpload{AssignmentID: entropy.AssignmentID(r.PathValue("assignment")), Stream: r.PathValue("stream")}
+	u := jobs.LogUpload{AssignmentID: entropy.AssignmentID(r.PathValue("assignment")), Stream: r.PathValue("stream")}
 	u.JobID, u.Offset = placement(q)
 	u.Skip = q.flag("skip")
 	if u.Stream != "stdout" && u.Stream != "stderr" {
 		q.bad("unknown stream %.40q", u.Stream)
 	}
-	if err := cmp.Or(q.err(), entropy.ValidateID("assignment", string(u.AssignmentID))); err != nil {
+	if err := cmp.Or(q.err(), core.ValidateID("assignment", string(u.AssignmentID))); err != nil {
 		return err
 	}
-	body, err := s.upload(w, r, entropy.MaxLogPiece)
+	body, err := s.upload(w, r, service.MaxLogPiece)
 	if err != nil {
 		return err
 	}
@@ -225,7 +228,7 @@ func (s *Server) appendLog(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, entropy.Stored{Size: stored})
+	return answer(w, http.StatusOK, service.Stored{Size: stored})
 }
 
 func (s *Server) openBlob(w *response, r *http.Request) error {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
@@ -16,17 +18,17 @@ const checkTimeout = entropy.Duration(5 * time.Minute)
 // checkWorker runs a test job on the calling worker and responds with an explanation of the job's state. The caller
 // cannot influence the job's spec, and gets one test job per registration.
 func (s *Server) checkWorker(w *response, r *http.Request) error {
-	var host entropy.WorkerHost
+	var host jobs.WorkerHost
 	if err := readWorker(w, r, smallBody, &host); err != nil {
 		return err
 	}
 	ctx := r.Context()
-	name := entropy.PrincipalFrom(ctx).Name
+	name := core.PrincipalFrom(ctx).Name
 	all, err := s.conf.Service.Workers(ctx)
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(all, func(w entropy.WorkerInfo) bool { return string(w.ID) == name && w.State == entropy.WorkerAlive })
+	i := slices.IndexFunc(all, func(w entropy.WorkerInfo) bool { return string(w.ID) == name && w.State == jobs.WorkerAlive })
 	if i < 0 {
 		return entropy.Errorf(entropy.CodeConflict, "worker %s is not connected", name)
 	}
@@ -35,7 +37,7 @@ func (s *Server) checkWorker(w *response, r *http.Request) error {
 	}
 	key := fmt.Sprintf("check-%.64s-%d", all[i].SpoolID, all[i].Incarnation)
 	results, err := s.conf.Service.Submit(ctx, []entropy.Submission{{IdempotencyKey: key, Spec: entropy.JobSpec{
-		Name: "worker-check", Command: []string{"true"}, Require: map[string]string{entropy.LabelWorker: name},
+		Name: "worker-check", Command: []string{"true"}, Require: map[string]string{jobs.LabelWorker: name},
 		Retry: entropy.RetryPolicy{MaxAttempts: 1}, QueueTimeout: checkTimeout, RunTimeout: checkTimeout}}})
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/cloudevent"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 )
@@ -60,7 +61,7 @@ func (b *Bus) PublishDeadLetter(ctx context.Context, d DeadLetter) error {
 		return fmt.Errorf("encode a dead letter: %w", err)
 	}
 	e := entropy.Event{
-		ID: d.ID, TS: d.Stored, Type: DeadLetterType, EntityID: entropy.Entity("letter", d.ID), Schema: 1,
+		ID: d.ID, TS: d.Stored, Type: DeadLetterType, EntityID: core.Entity("letter", d.ID), Schema: 1,
 		Source: entropy.Source{System: "entropy", NS: map[string]string{"component": "bus"}}, Attrs: attrs,
 	}
 	data, err := json.Marshal(&e)

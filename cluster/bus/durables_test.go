@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -48,7 +49,7 @@ func newFailoverLab(t *testing.T) *failoverLab {
 func (l *failoverLab) failOver(seq uint64) {
 	back := l.js.Conn().StatusChanged(nats.CONNECTED)
 	l.bus.Close()
-	l.cfg.Journal = entropy.Position{Epoch: entropy.NextGeneration(l.cfg.Journal.Epoch), Seq: seq}
+	l.cfg.Journal = entropy.Position{Epoch: core.NextGeneration(l.cfg.Journal.Epoch), Seq: seq}
 	l.bus = start(l, l.cfg)
 	receive(l, "the reader to reconnect", back)
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
@@ -64,7 +64,7 @@ func (l *losses) check(answer *nats.Msg) {
 }
 
 // IntakeAlarms returns an alarm if the embedded server has lost external events within the last day.
-func (b *Bus) IntakeAlarms() []entropy.Alarm {
+func (b *Bus) IntakeAlarms() []service.Alarm {
 	l := &b.lost
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -74,5 +74,5 @@ func (b *Bus) IntakeAlarms() []entropy.Alarm {
 	a := alarms.New(alarms.Bus, StreamEventsIn, "the bus lost %d of the events published from %s to %s: %s", l.events,
 		l.first.UTC().Format(time.RFC3339), l.last.UTC().Format(time.RFC3339), l.why)
 	a.Hint = "publish them again, and wait for JetStream's acknowledgments"
-	return []entropy.Alarm{a}
+	return []service.Alarm{a}
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 )
@@ -110,7 +112,7 @@ func (s *Sink) load(ctx context.Context) error {
 			case err != nil:
 				return err
 			default:
-				h.pos, _ = entropy.ParsePosition(m.Header.Get(headerPosition)) // other publishers' messages have no position
+				h.pos, _ = core.ParsePosition(m.Header.Get(headerPosition)) // other publishers' messages have no position
 			}
 		} else {
 			h.unknown = info.State.LastSeq > 0
@@ -310,14 +312,14 @@ func eventSubject(e *entropy.Event) string {
 // actions.progress for its earlier events, and actions.dlq for dead letters.
 func actionSubject(e *entropy.Event) (stream, subject string) {
 	switch kind, _ := entropy.SplitEntity(e.EntityID); kind {
-	case entropy.KindDeadLetter:
+	case actions.KindDeadLetter:
 		return StreamDeadLetters, SubjectDeadLetter
-	case entropy.KindAction:
+	case actions.KindAction:
 	default:
 		return "", ""
 	}
 	switch e.Type {
-	case entropy.ActionSucceededType, entropy.ActionFailedType, entropy.ActionCanceledType:
+	case actions.ActionSucceededType, actions.ActionFailedType, actions.ActionCanceledType:
 		return StreamResult, SubjectResult
 	}
 	return StreamProgress, SubjectProgress

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/cluster/cloudevent"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -305,7 +306,7 @@ func TestWordsOnTheWay(t *testing.T) {
 	s := NewSink(b, epoch(1))
 	must(t, s.Deliver(t.Context(), facts(1, 6)))
 	say := func(seq uint64, action, word string) {
-		s.Say(entropy.Event{ID: word, TS: time.Now(), Type: entropy.ActionProgressType, EntityID: "action:" + action, Schema: 1}, seq)
+		s.Say(entropy.Event{ID: word, TS: time.Now(), Type: actions.ActionProgressType, EntityID: "action:" + action, Schema: 1}, seq)
 	}
 	say(8, "a4", "sooner")
 	say(8, "a4", "soon")

@@ -10,7 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // The NATS subjects. A bare subject carries the control plane's events or producers' requests. The comments below show
@@ -210,7 +210,7 @@ const seqsPerGeneration = 100_000_000_000
 // firstSeq returns the first sequence number of a new stream; 0 selects the server's default. After a failover or
 // restore it is above the old stream's sequences, so that a late acknowledgment matches no other event, and a client
 // that resumes at a sequence skips none.
-func (b *Bus) firstSeq() uint64 { return entropy.Generation(b.cfg.Journal.Epoch) * seqsPerGeneration }
+func (b *Bus) firstSeq() uint64 { return core.Generation(b.cfg.Journal.Epoch) * seqsPerGeneration }
 
 // markRefilled removes the rebuilding marker from a stream's metadata.
 func (b *Bus) markRefilled(ctx context.Context, name string) error {

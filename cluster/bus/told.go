@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 )
 
@@ -119,7 +120,7 @@ func (s *Sink) notifyProducers(events []entropy.Event) {
 	for i := range events {
 		e := &events[i]
 		kind, id := entropy.SplitEntity(e.EntityID)
-		if kind != entropy.KindAction {
+		if kind != actions.KindAction {
 			continue
 		}
 		name, known := askers[id]

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
@@ -36,7 +39,7 @@ type Authority struct {
 	conf AuthorityConfig
 
 	mu     sync.Mutex // held while a phase is journaled
-	record *entropy.AuthorityRecord
+	record *auth.AuthorityRecord
 
 	versionMu sync.Mutex                  // never held for long, because heartbeats need this lock
 	newest    uint64                      // version of the latest rotation phase
@@ -54,9 +57,9 @@ func OpenAuthority(ctx context.Context, conf AuthorityConfig) (*Authority, error
 	if conf.Changed == nil {
 		conf.Changed = func() {}
 	}
-	a := &Authority{conf: conf, record: new(entropy.AuthorityRecord), held: map[entropy.WorkerID]uint64{}}
-	err := conf.Journal.Documents(ctx, entropy.KindAuthority, func(d entropy.Document) error {
-		a.record = d.(*entropy.AuthorityRecord)
+	a := &Authority{conf: conf, record: new(auth.AuthorityRecord), held: map[entropy.WorkerID]uint64{}}
+	err := conf.Journal.Documents(ctx, auth.KindAuthority, func(d core.Document) error {
+		a.record = d.(*auth.AuthorityRecord)
 		return nil
 	})
 	if err != nil {
@@ -76,7 +79,7 @@ func (a *Authority) Proof() (pin, certificate string) {
 }
 
 // addCurrentCA adds the current CA to a join response.
-func (a *Authority) addCurrentCA(answer *entropy.Joined) {
+func (a *Authority) addCurrentCA(answer *auth.Joined) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	_, answer.CA = a.Proof()
@@ -85,7 +88,7 @@ func (a *Authority) addCurrentCA(answer *entropy.Joined) {
 
 // addOriginalCA sets the CA in a join response to the one under which the worker first joined. Workers of earlier releases
 // reject any other CA. They need no other, because the current CA chains to theirs.
-func (a *Authority) addOriginalCA(answer *entropy.Joined, joined time.Time) {
+func (a *Authority) addOriginalCA(answer *auth.Joined, joined time.Time) {
 	answer.Authority = 0
 	a.mu.Lock()
 	pin := a.record.At(joined)
@@ -111,14 +114,14 @@ func (a *Authority) recordVersion(worker entropy.WorkerID, version uint64) uint6
 }
 
 // Rotate implements [api.Authority]. Repeating a completed phase has no effect.
-func (a *Authority) Rotate(ctx context.Context, r entropy.AuthorityRotationRequest) (entropy.AuthorityState, error) {
+func (a *Authority) Rotate(ctx context.Context, r auth.AuthorityRotationRequest) (auth.AuthorityState, error) {
 	if a.conf.Silent {
-		return entropy.AuthorityState{},
+		return auth.AuthorityState{},
 			entropy.Errorf(entropy.CodeConflict, "this control plane serves plain HTTP to other hosts and does not use a certificate authority").
 				WithHint("start it without --insecure")
 	}
 	before, err := a.Pin(), error(nil)
-	if r.Phase == entropy.AuthorityStart {
+	if r.Phase == auth.AuthorityStart {
 		err = a.start(ctx)
 	} else {
 		err = a.finish(ctx)
@@ -127,7 +130,7 @@ func (a *Authority) Rotate(ctx context.Context, r entropy.AuthorityRotationReque
 		a.conf.Changed()
 	}
 	if err != nil {
-		return entropy.AuthorityState{}, err
+		return auth.AuthorityState{}, err
 	}
 	return a.State(ctx)
 }
@@ -143,7 +146,7 @@ func (a *Authority) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	change, err := a.record.Start(a.Pin(), next, entropy.PrincipalFrom(ctx).String(), now)
+	change, err := a.record.Start(a.Pin(), next, core.PrincipalFrom(ctx).String(), now)
 	if err != nil {
 		return err
 	}
@@ -157,7 +160,7 @@ func (a *Authority) finish(ctx context.Context) error {
 	case a.record.Version == 0:
 		return entropy.Errorf(entropy.CodeConflict, "no CA rotation is in progress").WithHint("start one with: entropy ca rotate start")
 	case a.record.Next != "":
-		change, err := a.record.Finish(entropy.PrincipalFrom(ctx).String(), a.conf.Now())
+		change, err := a.record.Finish(core.PrincipalFrom(ctx).String(), a.conf.Now())
 		if err == nil {
 			err = a.append(ctx, change)
 		}
@@ -171,30 +174,30 @@ func (a *Authority) finish(ctx context.Context) error {
 }
 
 // append journals a rotation phase and applies it in memory.
-func (a *Authority) append(ctx context.Context, change entropy.Change) error {
+func (a *Authority) append(ctx context.Context, change core.Change) error {
 	if _, err := a.conf.Journal.Append(context.WithoutCancel(ctx), change); err != nil {
 		return err
 	}
-	a.record = change.State.(*entropy.AuthorityRecord)
+	a.record = change.State.(*auth.AuthorityRecord)
 	a.versionMu.Lock()
 	a.newest = a.record.Version
 	a.versionMu.Unlock()
 	a.conf.Logger.Warn("the cluster's CA rotation advanced", "event", change.Events[0].Type,
-		"in_force", a.record.Pin, "next", a.record.Next, "by", entropy.PrincipalFrom(ctx))
+		"in_force", a.record.Pin, "next", a.record.Next, "by", core.PrincipalFrom(ctx))
 	return nil
 }
 
 // State implements [api.Authority].
-func (a *Authority) State(ctx context.Context) (entropy.AuthorityState, error) {
+func (a *Authority) State(ctx context.Context) (auth.AuthorityState, error) {
 	workers, err := a.conf.Alive(ctx)
 	if err != nil {
-		return entropy.AuthorityState{}, err
+		return auth.AuthorityState{}, err
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	r := a.record
-	s := entropy.AuthorityState{Pin: a.Pin(), NotAfter: a.NotAfter().UTC(), Next: r.Next, StartedBy: r.StartedBy, FinishedBy: r.FinishedBy,
-		Former: append([]entropy.FormerAuthority{}, r.Former...), Waiting: []entropy.WorkerID{}}
+	s := auth.AuthorityState{Pin: a.Pin(), NotAfter: a.NotAfter().UTC(), Next: r.Next, StartedBy: r.StartedBy, FinishedBy: r.FinishedBy,
+		Former: append([]auth.FormerAuthority{}, r.Former...), Waiting: []entropy.WorkerID{}}
 	if r.Version > 0 {
 		s.StartedAt = &r.StartedAt
 	}
@@ -204,7 +207,7 @@ func (a *Authority) State(ctx context.Context) (entropy.AuthorityState, error) {
 	a.versionMu.Lock()
 	defer a.versionMu.Unlock()
 	for i := range workers {
-		if id := workers[i].ID; workers[i].State == entropy.WorkerAlive && r.Version > 0 && a.held[id] != r.Version {
+		if id := workers[i].ID; workers[i].State == jobs.WorkerAlive && r.Version > 0 && a.held[id] != r.Version {
 			s.Waiting = append(s.Waiting, id)
 		}
 	}

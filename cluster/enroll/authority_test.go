@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
@@ -32,15 +34,15 @@ func TestAuthorityIsRotated(t *testing.T) {
 	now := time.Date(2026, 11, 20, 12, 0, 0, 0, time.UTC)
 	j := new(memory)
 	ts := newTokens(t, j, func() time.Time { return now })
-	a, ctx := ts.conf.Authority, entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "x"})
-	phase := func(p entropy.AuthorityPhase) (entropy.AuthorityState, error) {
+	a, ctx := ts.conf.Authority, core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleAdmin, Name: "x"})
+	phase := func(p auth.AuthorityPhase) (auth.AuthorityState, error) {
 		now = now.Add(time.Hour)
-		return a.Rotate(ctx, entropy.AuthorityRotationRequest{Phase: p})
+		return a.Rotate(ctx, auth.AuthorityRotationRequest{Phase: p})
 	}
-	if _, err := phase(entropy.AuthorityFinish); entropy.ErrorCode(err) != entropy.CodeConflict || entropy.AsError(err).Hint == "" {
+	if _, err := phase(auth.AuthorityFinish); entropy.ErrorCode(err) != entropy.CodeConflict || entropy.AsError(err).Hint == "" {
 		t.Errorf("nothing is under way: %v", err)
 	}
-	made, err := ts.Create(ctx, entropy.TokenSpec{Role: entropy.RoleJoin})
+	made, err := ts.Create(ctx, auth.TokenSpec{Role: core.RoleJoin})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,26 +53,26 @@ func TestAuthorityIsRotated(t *testing.T) {
 	}
 	first := a.Pin()
 	j.full = true
-	if _, err := phase(entropy.AuthorityStart); !errors.Is(err, errFull) {
+	if _, err := phase(auth.AuthorityStart); !errors.Is(err, errFull) {
 		t.Errorf("a phase that is not journaled: %v", err)
 	}
 	j.full = false
-	started, err := phase(entropy.AuthorityStart)
-	again, err2 := phase(entropy.AuthorityStart)
+	started, err := phase(auth.AuthorityStart)
+	again, err2 := phase(auth.AuthorityStart)
 	if err != nil || err2 != nil || started.Next == "" || again.Next != started.Next || started.Pin != first || started.StartedBy != "admin:x" || !again.StartedAt.Equal(*started.StartedAt) {
 		t.Errorf("%+v %v, again %+v %v", started, err, again, err2)
 	}
 	j.full = true
-	if _, err := phase(entropy.AuthorityFinish); !errors.Is(err, errFull) || a.Pin() != first {
+	if _, err := phase(auth.AuthorityFinish); !errors.Is(err, errFull) || a.Pin() != first {
 		t.Errorf("a takeover that is not journaled: %v, in force is %s", err, a.Pin())
 	}
 	j.full = false
-	ended, err := phase(entropy.AuthorityFinish)
-	again, err2 = phase(entropy.AuthorityFinish)
+	ended, err := phase(auth.AuthorityFinish)
+	again, err2 = phase(auth.AuthorityFinish)
 	if err != nil || err2 != nil || ended.Pin != started.Next || ended.Next != "" || len(ended.Former) != 1 || ended.Former[0].Pin != first || again.Pin != ended.Pin {
 		t.Errorf("%+v %v, again %+v %v", ended, err, again, err2)
 	}
-	if n := len(j.events[entropy.Entity(entropy.KindAuthority, entropy.AuthorityID)]); n != 2 {
+	if n := len(j.events[core.Entity(auth.KindAuthority, auth.AuthorityID)]); n != 2 {
 		t.Errorf("%d events are journaled, want 2", n)
 	}
 	earlier, err := ts.Join(ctx, who)
@@ -109,7 +111,7 @@ func TestCertificatesOfWorkers(t *testing.T) {
 	j := new(memory)
 	clock := func() time.Time { return now }
 	ts := newTokens(t, j, clock)
-	made, err := ts.Create(t.Context(), entropy.TokenSpec{Role: entropy.RoleJoin, Uses: 3})
+	made, err := ts.Create(t.Context(), auth.TokenSpec{Role: core.RoleJoin, Uses: 3})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,12 +133,12 @@ func TestCertificatesOfWorkers(t *testing.T) {
 		t.Fatalf("at joining: %v", err)
 	}
 	refused("by its credential and another key", ask("", other))
-	now = now.Add(entropy.CertificateLife + entropy.CertificateGrace - time.Hour)
+	now = now.Add(auth.CertificateLife + auth.CertificateGrace - time.Hour)
 	ts = newTokens(t, j, clock)
 	if err := ask("", own); err != nil {
 		t.Errorf("within the grace: %v", err)
 	}
-	now = now.Add(entropy.CertificateLife + entropy.CertificateGrace + time.Hour)
+	now = now.Add(auth.CertificateLife + auth.CertificateGrace + time.Hour)
 	refused("after the grace", ask("", own))
 	if err := ask(made.ID, own); err != nil {
 		t.Errorf("after the grace, with a join token: %v", err)
@@ -158,33 +160,33 @@ func TestCertificatesOfPeople(t *testing.T) {
 	t.Parallel()
 	j := new(memory)
 	ts := newTokens(t, j, time.Now)
-	made, err := ts.Create(t.Context(), entropy.TokenSpec{Role: entropy.RolePerson, Name: "alice", Level: entropy.RoleUser})
+	made, err := ts.Create(t.Context(), auth.TokenSpec{Role: core.RolePerson, Name: "alice", Level: core.RoleUser})
 	if err != nil {
 		t.Fatal(err)
 	}
-	alice := entropy.Principal{Role: entropy.RolePerson, Name: "alice", Level: entropy.RoleUser, Token: made.ID}
-	ctx := entropy.WithPrincipal(t.Context(), alice)
+	alice := core.Principal{Role: core.RolePerson, Name: "alice", Level: core.RoleUser, Token: made.ID}
+	ctx := core.WithPrincipal(t.Context(), alice)
 	laptop := request(t)
 	for range 3 {
-		got, err := ts.Certify(ctx, entropy.CertificateRequest{CSR: laptop})
+		got, err := ts.Certify(ctx, auth.CertificateRequest{CSR: laptop})
 		if err != nil {
 			t.Fatal(err)
 		}
 		block, _ := pem.Decode([]byte(got.Certificate))
 		cert, err := x509.ParseCertificate(block.Bytes)
-		if err != nil || !ts.Judge(cert, alice).Good || ts.Judge(cert, entropy.Principal{Role: entropy.RoleAdmin, Name: "x"}).Good {
+		if err != nil || !ts.Judge(cert, alice).Good || ts.Judge(cert, core.Principal{Role: core.RoleAdmin, Name: "x"}).Good {
 			t.Errorf("%v: it is not hers alone", err)
 		}
 	}
-	if n := len(j.events[entropy.Entity(entropy.KindToken, made.ID)]); n != 2 {
+	if n := len(j.events[core.Entity(core.KindToken, made.ID)]); n != 2 {
 		t.Errorf("%d events of the token, want that it was made, and one machine", n)
 	}
-	for i := range entropy.MaxTokenKeys {
-		if _, err = ts.Certify(ctx, entropy.CertificateRequest{CSR: request(t)}); (err == nil) != (i < entropy.MaxTokenKeys-1) {
+	for i := range auth.MaxTokenKeys {
+		if _, err = ts.Certify(ctx, auth.CertificateRequest{CSR: request(t)}); (err == nil) != (i < auth.MaxTokenKeys-1) {
 			t.Fatalf("machine %d: %v", i+2, err)
 		}
 	}
-	if _, err := ts.Certify(t.Context(), entropy.CertificateRequest{CSR: laptop}); entropy.ErrorCode(err) != entropy.CodeForbidden {
+	if _, err := ts.Certify(t.Context(), auth.CertificateRequest{CSR: laptop}); entropy.ErrorCode(err) != entropy.CodeForbidden {
 		t.Errorf("nobody: %v", err)
 	}
 }

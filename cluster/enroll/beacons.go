@@ -1,7 +1,8 @@
 package enroll
 
 import (
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/discovery"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
@@ -32,7 +33,7 @@ func (ts *Tokens) unseal(token, hash, sealed string) {
 
 // learn derives a join token's discovery key from its plaintext, and registers it.
 func (ts *Tokens) learn(text string, c identity.Credential) {
-	if key, err := identity.BeaconKey(text); err == nil && c.Role == entropy.RoleJoin {
+	if key, err := identity.BeaconKey(text); err == nil && c.Role == core.RoleJoin {
 		ts.beacons[discovery.IDOf(key)] = beacon{token: c.ID, hash: c.Hash, key: key}
 	}
 }
@@ -45,15 +46,15 @@ func (ts *Tokens) DiscoveryKey(id discovery.KeyID) []byte {
 	if !ok {
 		return nil
 	}
-	if t := ts.tokens[b.token]; t == nil || t.Role != entropy.RoleJoin || !t.Live(b.hash, ts.conf.Now()) || t.State(ts.conf.Now()) != entropy.TokenActive {
+	if t := ts.tokens[b.token]; t == nil || t.Role != core.RoleJoin || !t.Live(b.hash, ts.conf.Now()) || t.State(ts.conf.Now()) != auth.TokenActive {
 		return nil
 	}
 	return b.key
 }
 
 // seal returns a secret's discovery key, encrypted for the journal. It returns "" for roles other than join.
-func (ts *Tokens) seal(id string, role entropy.Role, secret string) (string, error) {
-	if role != entropy.RoleJoin {
+func (ts *Tokens) seal(id string, role core.Role, secret string) (string, error) {
+	if role != core.RoleJoin {
 		return "", nil
 	}
 	key, err := identity.BeaconKey(secret)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
@@ -19,20 +21,20 @@ import (
 var _ api.Certificates = (*Tokens)(nil)
 
 // Judge implements [api.Certificates].
-func (ts *Tokens) Judge(cert *x509.Certificate, who entropy.Principal) identity.Judgment {
-	holder := entropy.TokenURI(ts.conf.ClusterID, tokenOf(who))
+func (ts *Tokens) Judge(cert *x509.Certificate, who core.Principal) identity.Judgment {
+	holder := auth.TokenURI(ts.conf.ClusterID, tokenOf(who))
 	if who.KeyHash != "" {
-		holder = entropy.WorkerURI(ts.conf.ClusterID, entropy.WorkerID(who.Name))
+		holder = auth.WorkerURI(ts.conf.ClusterID, entropy.WorkerID(who.Name))
 	}
 	return ts.conf.Authority.Judge(cert, holder, ts.conf.Now())
 }
 
 // tokenOf returns the ID of the token that a principal presented.
-func tokenOf(who entropy.Principal) string {
-	if who.Role == entropy.RolePerson {
+func tokenOf(who core.Principal) string {
+	if who.Role == core.RolePerson {
 		return who.Token
 	}
-	if who.Role == entropy.RoleJob {
+	if who.Role == core.RoleJob {
 		return "job-" + who.Token
 	}
 	return who.Name
@@ -45,37 +47,37 @@ func (ts *Tokens) JobToken(attempt entropy.Held) (string, error) {
 }
 
 // Certify implements [api.Certificates].
-func (ts *Tokens) Certify(ctx context.Context, r entropy.CertificateRequest) (entropy.Certificate, error) {
+func (ts *Tokens) Certify(ctx context.Context, r auth.CertificateRequest) (auth.Certificate, error) {
 	request, err := identity.ParseRequest(r.CSR)
 	if err != nil {
-		return entropy.Certificate{}, err
+		return auth.Certificate{}, err
 	}
-	if who := entropy.PrincipalFrom(ctx); who.Role == entropy.RoleJob { // a job's certificate is useless once its attempt ends, so the key is not recorded
-		cert, until, err := ts.conf.Authority.IssueClient(request, entropy.TokenURI(ts.conf.ClusterID, tokenOf(who)), entropy.CertificateLife, ts.conf.Now())
-		return entropy.Certificate{Certificate: cert, NotAfter: until, CA: ts.conf.Authority.Bundle()}, err
+	if who := core.PrincipalFrom(ctx); who.Role == core.RoleJob { // a job's certificate is useless once its attempt ends, so the key is not recorded
+		cert, until, err := ts.conf.Authority.IssueClient(request, auth.TokenURI(ts.conf.ClusterID, tokenOf(who)), auth.CertificateLife, ts.conf.Now())
+		return auth.Certificate{Certificate: cert, NotAfter: until, CA: ts.conf.Authority.Bundle()}, err
 	}
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	t, now := ts.tokens[tokenOf(entropy.PrincipalFrom(ctx))], ts.conf.Now()
+	t, now := ts.tokens[tokenOf(core.PrincipalFrom(ctx))], ts.conf.Now()
 	if t == nil {
-		return entropy.Certificate{}, entropy.Errorf(entropy.CodeForbidden, "a token is required to request a certificate").
+		return auth.Certificate{}, entropy.Errorf(entropy.CodeForbidden, "a token is required to request a certificate").
 			WithHint("a worker gets its certificate when it joins")
 	}
 	if !slices.Contains(t.Devices, request.Key) {
-		if len(t.Devices) >= entropy.MaxTokenKeys {
-			return entropy.Certificate{}, entropy.Errorf(entropy.CodeForbidden, "token %s has reached its limit of %d machines", t.ID, len(t.Devices)).
+		if len(t.Devices) >= auth.MaxTokenKeys {
+			return auth.Certificate{}, entropy.Errorf(entropy.CodeForbidden, "token %s has reached its limit of %d machines", t.ID, len(t.Devices)).
 				WithHint("create another token; to see when each machine first used this one, run: entropy events --entity token:%s", t.ID)
 		}
-		change, err := t.Change(entropy.TokenCertified, entropy.TokenUse{KeyHash: request.Key, Principal: entropy.PrincipalFrom(ctx).String()}, now)
+		change, err := t.Change(auth.TokenCertified, auth.TokenUse{KeyHash: request.Key, Principal: core.PrincipalFrom(ctx).String()}, now)
 		if err == nil {
 			err = ts.record(ctx, change)
 		}
 		if err != nil {
-			return entropy.Certificate{}, err
+			return auth.Certificate{}, err
 		}
 	}
-	cert, until, err := ts.conf.Authority.IssueClient(request, entropy.TokenURI(ts.conf.ClusterID, t.ID), cmp.Or(r.TTL.D(), entropy.CertificateLife), now)
-	return entropy.Certificate{Certificate: cert, NotAfter: until, CA: ts.conf.Authority.Bundle()}, err
+	cert, until, err := ts.conf.Authority.IssueClient(request, auth.TokenURI(ts.conf.ClusterID, t.ID), cmp.Or(r.TTL.D(), auth.CertificateLife), now)
+	return auth.Certificate{Certificate: cert, NotAfter: until, CA: ts.conf.Authority.Bundle()}, err
 }
 
 // certifyWorker issues a certificate to an enrolled worker. If the key has changed or the last certificate expired
@@ -90,19 +92,19 @@ func (ts *Tokens) certifyWorker(ctx context.Context, who api.Joining) (string, e
 		return "", err
 	}
 	now := ts.conf.Now()
-	var changes []entropy.Change
+	var changes []core.Change
 	if why := refusal(e, request.Key, now); why != nil {
 		t := ts.tokens[who.Token]
-		if t == nil || t.Role != entropy.RoleJoin || t.State(now) != entropy.TokenActive {
+		if t == nil || t.Role != core.RoleJoin || t.State(now) != auth.TokenActive {
 			return "", why
 		}
-		used, err := t.Change(entropy.TokenUsed, entropy.TokenUse{Worker: who.Worker, KeyHash: who.KeyHash}, now)
+		used, err := t.Change(auth.TokenUsed, auth.TokenUse{Worker: who.Worker, KeyHash: who.KeyHash}, now)
 		if err != nil {
 			return "", err
 		}
 		changes = append(changes, used)
 	}
-	cert, until, err := ts.conf.Authority.IssueClient(request, entropy.WorkerURI(ts.conf.ClusterID, who.Worker), entropy.CertificateLife, now)
+	cert, until, err := ts.conf.Authority.IssueClient(request, auth.WorkerURI(ts.conf.ClusterID, who.Worker), auth.CertificateLife, now)
 	if err != nil {
 		return "", err
 	}
@@ -114,14 +116,14 @@ func (ts *Tokens) certifyWorker(ctx context.Context, who api.Joining) (string, e
 }
 
 // refusal returns the reason that a worker needs a join token to get a certificate, or nil if it does not.
-func refusal(e *entropy.Enrollment, key string, now time.Time) *entropy.Error {
+func refusal(e *auth.Enrollment, key string, now time.Time) *entropy.Error {
 	switch {
 	case e.CertKey == "":
 		return nil
 	case e.CertKey != key:
 		return entropy.Errorf(entropy.CodeForbidden, "the certificates of worker %s were issued for a different key", e.ID).
 			WithHint("copy %s from the old data directory, or start the worker with --token-file and a valid join token", identity.ClientKeyFile)
-	case now.After(e.CertUntil.Add(entropy.CertificateGrace)):
+	case now.After(e.CertUntil.Add(auth.CertificateGrace)):
 		return entropy.Errorf(entropy.CodeForbidden, "the last certificate of worker %s expired at %s, too long ago to renew automatically",
 			e.ID, e.CertUntil.UTC().Format(time.RFC3339)).
 			WithHint("start the worker with --token-file and a valid join token; create one with: entropy token create --role join --uses 1")

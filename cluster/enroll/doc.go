@@ -15,19 +15,22 @@ import (
 	"context"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Journal is the part of the event journal that this package uses.
 type Journal interface {
 	// Append makes the changes durable, all or none.
-	Append(ctx context.Context, changes ...entropy.Change) (entropy.Position, error)
+	Append(ctx context.Context, changes ...core.Change) (entropy.Position, error)
 	// Tokens returns every token, revoked ones too.
-	Tokens(ctx context.Context) ([]*entropy.Token, error)
+	Tokens(ctx context.Context) ([]*auth.Token, error)
 	// Workers returns every worker that has ever registered.
-	Workers(ctx context.Context) ([]*entropy.Worker, error)
+	Workers(ctx context.Context) ([]*jobs.Worker, error)
 	// Worker returns a worker, or CodeNotFound.
-	Worker(ctx context.Context, id entropy.WorkerID) (*entropy.Worker, error)
+	Worker(ctx context.Context, id entropy.WorkerID) (*jobs.Worker, error)
 	// Documents calls f with every document of a kind until f returns an error, which
 	// it then returns.
-	Documents(ctx context.Context, kind string, f func(entropy.Document) error) error
+	Documents(ctx context.Context, kind string, f func(core.Document) error) error
 }

@@ -9,7 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/internal/files/smallfile"
 	"github.com/entropy-fabric/entropy/internal/rights"
@@ -23,12 +24,12 @@ import (
 //
 // The secret is written before the token is journaled. A crash in between leaves a file that the next start
 // overwrites, never a token whose secret is lost.
-func (ts *Tokens) First(ctx context.Context, role entropy.Role, path string) error {
+func (ts *Tokens) First(ctx context.Context, role core.Role, path string) error {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	ts.files = append(ts.files, path)
 	now := ts.conf.Now().UTC().Truncate(time.Millisecond)
-	if text, _ := smallfile.Read(path); role == entropy.RoleAdmin && strings.TrimSpace(string(text)) == rights.NewTokenRequest {
+	if text, _ := smallfile.Read(path); role == core.RoleAdmin && strings.TrimSpace(string(text)) == rights.NewTokenRequest {
 		ts.conf.Logger.Warn("creating a new admin token, as its file requests; earlier tokens stay valid until they are revoked", "file", path)
 	} else if ts.active(role, now) > 0 {
 		return ts.renewFile(path)
@@ -65,8 +66,8 @@ func (ts *Tokens) renewFile(path string) error {
 	}
 	ts.learn(text, c) // tokens from earlier releases have no discovery key in the journal
 	secret := text
-	if entropy.IsTicket(text) {
-		t, err := entropy.ParseTicket(text)
+	if auth.IsTicket(text) {
+		t, err := auth.ParseTicket(text)
 		if err != nil {
 			return err
 		}
@@ -91,7 +92,7 @@ func (ts *Tokens) RenewFiles() {
 
 // rewrite stores a rotated token's new text in the token file that holds the old one, if any. Failure is not fatal,
 // because the caller of Rotate also receives the text.
-func (ts *Tokens) rewrite(old *entropy.Token, text string) {
+func (ts *Tokens) rewrite(old *auth.Token, text string) {
 	for _, path := range ts.files {
 		held, err := identity.ReadSecretFile(path)
 		if err != nil {

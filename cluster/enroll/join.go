@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/api"
 )
 
 // Join implements [api.Tokens].
-func (ts *Tokens) Join(ctx context.Context, who api.Joining) (entropy.Joined, error) {
+func (ts *Tokens) Join(ctx context.Context, who api.Joining) (auth.Joined, error) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	answer, err := ts.join(ctx, who)
@@ -17,21 +19,21 @@ func (ts *Tokens) Join(ctx context.Context, who api.Joining) (entropy.Joined, er
 		answer.Certificate, err = ts.certifyWorker(ctx, who)
 	}
 	if err != nil {
-		return entropy.Joined{}, err
+		return auth.Joined{}, err
 	}
 	return answer, nil
 }
 
 // join enrolls a new worker, or repeats the response for an enrolled one.
-func (ts *Tokens) join(ctx context.Context, who api.Joining) (entropy.Joined, error) {
-	answer := entropy.Joined{ClusterID: ts.conf.ClusterID, WorkerID: who.Worker, ClusterKey: ts.conf.Keyring.Current().Shared()}
+func (ts *Tokens) join(ctx context.Context, who api.Joining) (auth.Joined, error) {
+	answer := auth.Joined{ClusterID: ts.conf.ClusterID, WorkerID: who.Worker, ClusterKey: ts.conf.Keyring.Current().Shared()}
 	ts.conf.Authority.addCurrentCA(&answer)
 	known, host, err := ts.keyOf(ctx, who.Worker)
 	switch {
 	case err != nil:
-		return entropy.Joined{}, err
+		return auth.Joined{}, err
 	case ts.revoked(who.Worker, who.KeyHash):
-		return entropy.Joined{}, ts.refuse(ctx, who, errKeyRevoked(who.Worker))
+		return auth.Joined{}, ts.refuse(ctx, who, errKeyRevoked(who.Worker))
 	case known == who.KeyHash:
 		ts.conf.Keyring.recordVersion(who.Worker, who.Keyring)
 		if e := ts.enrolled[who.Worker]; who.Authority == 0 && e != nil {
@@ -39,35 +41,35 @@ func (ts *Tokens) join(ctx context.Context, who api.Joining) (entropy.Joined, er
 		}
 		return answer, nil // a repeat: the first response was lost, or the worker is refreshing its data
 	case known != "":
-		return entropy.Joined{}, ts.refuse(ctx, who,
+		return auth.Joined{}, ts.refuse(ctx, who,
 			entropy.Errorf(entropy.CodeConflict, "a worker named %s has already joined with a different key (host %s)", who.Worker, host).
 				WithHint("%s", nameTakenHint(who.Worker)))
 	}
 	t, now := ts.tokens[who.Token], ts.conf.Now()
 	if t == nil {
-		return entropy.Joined{}, entropy.Errorf(entropy.CodeUnauthorized, "a join token is required").
+		return auth.Joined{}, entropy.Errorf(entropy.CodeUnauthorized, "a join token is required").
 			WithHint("get one from an admin: entropy token create --role join")
 	}
-	if state := t.State(now); state != entropy.TokenActive {
-		return entropy.Joined{}, ts.refuse(ctx, who,
+	if state := t.State(now); state != auth.TokenActive {
+		return auth.Joined{}, ts.refuse(ctx, who,
 			entropy.Errorf(entropy.CodeForbidden, "the join token is %s: %d of %d workers have joined with it", state, t.Uses, t.MaxUses).
 				WithHint("get another from an admin: entropy token create --role join"))
 	}
 	if len(ts.enrolled) >= maxEnrolled {
-		return entropy.Joined{}, ts.refuse(ctx, who, entropy.Errorf(entropy.CodeForbidden, "the cluster has reached its limit of %d joined workers", maxEnrolled).
+		return auth.Joined{}, ts.refuse(ctx, who, entropy.Errorf(entropy.CodeForbidden, "the cluster has reached its limit of %d joined workers", maxEnrolled).
 			WithHint("revoke the join tokens that are no longer needed (entropy token ls), and find out who is using them"))
 	}
-	used, err := t.Change(entropy.TokenUsed, entropy.TokenUse{Worker: who.Worker, KeyHash: who.KeyHash}, now)
+	used, err := t.Change(auth.TokenUsed, auth.TokenUse{Worker: who.Worker, KeyHash: who.KeyHash}, now)
 	if err != nil {
-		return entropy.Joined{}, err
+		return auth.Joined{}, err
 	}
-	enrolled, err := ts.enrolling(entropy.Enrollment{ID: who.Worker, KeyHash: who.KeyHash, Token: t.ID, Hostname: who.Hostname,
+	enrolled, err := ts.enrolling(auth.Enrollment{ID: who.Worker, KeyHash: who.KeyHash, Token: t.ID, Hostname: who.Hostname,
 		JoinedAt: now.UTC().Truncate(time.Millisecond)})
 	if err != nil {
-		return entropy.Joined{}, err
+		return auth.Joined{}, err
 	}
 	if err := ts.record(ctx, used, enrolled); err != nil {
-		return entropy.Joined{}, err
+		return auth.Joined{}, err
 	}
 	ts.conf.Logger.Info("a worker joined", "worker", who.Worker, "token", t.ID, "host", who.Hostname)
 	return answer, nil
@@ -99,7 +101,7 @@ func (ts *Tokens) refuse(ctx context.Context, who api.Joining, why *entropy.Erro
 		return why
 	}
 	ts.conf.Logger.Warn("a join was refused", "worker", who.Worker, "host", who.Hostname, "token", who.Token, "reason", why.Message)
-	change, err := t.Change(entropy.TokenRefused, entropy.TokenUse{Worker: who.Worker, KeyHash: who.KeyHash, Reason: why.Message}, now)
+	change, err := t.Change(auth.TokenRefused, auth.TokenUse{Worker: who.Worker, KeyHash: who.KeyHash, Reason: why.Message}, now)
 	if err == nil {
 		err = ts.record(ctx, change)
 	}
@@ -144,7 +146,7 @@ func (ts *Tokens) enroll(ctx context.Context, id entropy.WorkerID, keyHash, host
 	if len(ts.enrolled) >= maxEnrolled {
 		return entropy.Errorf(entropy.CodeForbidden, "the cluster has reached its limit of %d joined workers", maxEnrolled)
 	}
-	change, err := ts.enrolling(entropy.Enrollment{ID: id, KeyHash: keyHash, PairedBy: entropy.PrincipalFrom(ctx).String(), Hostname: hostname,
+	change, err := ts.enrolling(auth.Enrollment{ID: id, KeyHash: keyHash, PairedBy: core.PrincipalFrom(ctx).String(), Hostname: hostname,
 		JoinedAt: ts.conf.Now().UTC().Truncate(time.Millisecond)})
 	if err != nil {
 		return err

@@ -13,6 +13,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/discovery"
 	"github.com/entropy-fabric/entropy/cluster/identity"
@@ -48,7 +51,7 @@ type Keyring struct {
 
 	mu            sync.Mutex
 	ring          identity.Keyring
-	record        *entropy.KeyringRecord
+	record        *auth.KeyringRecord
 	since         time.Time                   // start of the current stage, or of this process if later
 	held          map[entropy.WorkerID]uint64 // the version that each worker last reported
 	local         map[entropy.WorkerID]bool   // in-process workers, which hold no keys of their own
@@ -69,10 +72,10 @@ func OpenKeyring(ctx context.Context, conf KeyringConfig) (*Keyring, error) {
 	if err != nil {
 		return nil, err
 	}
-	k := &Keyring{conf: conf, grace: keyGrace, begun: make(chan struct{}, 1), record: new(entropy.KeyringRecord),
+	k := &Keyring{conf: conf, grace: keyGrace, begun: make(chan struct{}, 1), record: new(auth.KeyringRecord),
 		held: map[entropy.WorkerID]uint64{}, local: map[entropy.WorkerID]bool{}, behind: map[entropy.WorkerID]bool{}}
-	err = conf.Journal.Documents(ctx, entropy.KindKeyring, func(d entropy.Document) error {
-		k.record = d.(*entropy.KeyringRecord)
+	err = conf.Journal.Documents(ctx, auth.KindKeyring, func(d core.Document) error {
+		k.record = d.(*auth.KeyringRecord)
 		return nil
 	})
 	if err == nil && errors.Is(missing, fs.ErrNotExist) {
@@ -152,16 +155,16 @@ func (k *Keyring) Local(worker entropy.WorkerID) bool {
 }
 
 // Rotate implements [api.Keys]. While a rotation is under way it starts no other.
-func (k *Keyring) Rotate(ctx context.Context) (entropy.KeyRotation, error) {
+func (k *Keyring) Rotate(ctx context.Context) (auth.KeyRotation, error) {
 	k.mu.Lock()
 	if !k.record.Rotating {
-		change, err := k.record.Start(k.ring.Version, entropy.PrincipalFrom(ctx).String(), k.conf.Now())
+		change, err := k.record.Start(k.ring.Version, core.PrincipalFrom(ctx).String(), k.conf.Now())
 		if err == nil {
 			err = k.append(ctx, change)
 		}
 		if err != nil {
 			k.mu.Unlock()
-			return entropy.KeyRotation{}, err
+			return auth.KeyRotation{}, err
 		}
 		k.behind = map[entropy.WorkerID]bool{}
 		k.conf.Logger.Info("a rotation of the cluster's keys begins", "by", k.record.StartedBy, "keyring", k.ring.Version)
@@ -173,14 +176,14 @@ func (k *Keyring) Rotate(ctx context.Context) (entropy.KeyRotation, error) {
 }
 
 // Rotation implements [api.Keys].
-func (k *Keyring) Rotation(ctx context.Context) (entropy.KeyRotation, error) {
+func (k *Keyring) Rotation(ctx context.Context) (auth.KeyRotation, error) {
 	workers, err := k.conf.Alive(ctx)
 	if err != nil {
-		return entropy.KeyRotation{}, err
+		return auth.KeyRotation{}, err
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	r := entropy.KeyRotation{Stage: k.ring.Stage(), Version: k.ring.Version, Waiting: []entropy.WorkerID{}, Behind: []entropy.WorkerID{}}
+	r := auth.KeyRotation{Stage: k.ring.Stage(), Version: k.ring.Version, Waiting: []entropy.WorkerID{}, Behind: []entropy.WorkerID{}}
 	if k.record.Version > 0 {
 		r.StartedBy, r.StartedAt = k.record.StartedBy, &k.record.StartedAt
 	}
@@ -200,7 +203,7 @@ func (k *Keyring) waiting(workers []entropy.WorkerInfo) []entropy.WorkerID {
 	list := []entropy.WorkerID{}
 	for i := range workers {
 		id := workers[i].ID
-		if workers[i].State == entropy.WorkerAlive && !k.local[id] && k.held[id] != k.ring.Version {
+		if workers[i].State == jobs.WorkerAlive && !k.local[id] && k.held[id] != k.ring.Version {
 			list = append(list, id)
 		}
 	}
@@ -271,7 +274,7 @@ func (k *Keyring) step(ctx context.Context) {
 	k.activate(next)
 	k.conf.Use(next)
 	k.conf.Logger.Info("a step of the rotation of the cluster's keys", "stage", next.Stage(), "keyring", next.Version)
-	if next.Stage() == entropy.KeysSettled {
+	if next.Stage() == auth.KeysSettled {
 		k.finish(ctx)
 	}
 }
@@ -288,10 +291,10 @@ func (k *Keyring) finish(ctx context.Context) {
 }
 
 // append journals a change to the record and applies it in memory.
-func (k *Keyring) append(ctx context.Context, change entropy.Change) error {
+func (k *Keyring) append(ctx context.Context, change core.Change) error {
 	if _, err := k.conf.Journal.Append(context.WithoutCancel(ctx), change); err != nil {
 		return err
 	}
-	k.record = change.State.(*entropy.KeyringRecord)
+	k.record = change.State.(*auth.KeyringRecord)
 	return nil
 }

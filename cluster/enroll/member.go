@@ -16,10 +16,15 @@ import (
 	"sync/atomic"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/internal/files/serverlist"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 	"github.com/entropy-fabric/entropy/internal/retry"
+	"github.com/entropy-fabric/entropy/internal/workerclient"
 )
 
 // MemberConfig configures a [Member]. Dir, Server and Key are required, and TokenFile
@@ -35,23 +40,23 @@ type MemberConfig struct {
 	Proxy func(*http.Request) (*url.URL, error)
 
 	// The remaining fields are optional callbacks, which must return quickly.
-	Registered func(entropy.Registration, entropy.Registered) // called after each registration
-	Gossip     func(*entropy.Gossip)                          // called with each heartbeat reply
-	Witness    func(*entropy.WitnessOrder)                    // called with each heartbeat reply
-	Missed     func(error)                                    // called when a call fails, and with nil after a successful heartbeat
-	Rekeyed    func(identity.Keyring) error                   // called when the keyring changes
+	Registered func(jobs.Registration, jobs.Registered) // called after each registration
+	Gossip     func(*core.Gossip)                       // called with each heartbeat reply
+	Witness    func(*core.WitnessOrder)                 // called with each heartbeat reply
+	Missed     func(error)                              // called when a call fails, and with nil after a successful heartbeat
+	Rekeyed    func(identity.Keyring) error             // called when the keyring changes
 }
 
 func (c MemberConfig) withDefaults() MemberConfig {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Registered == nil {
-		c.Registered = func(entropy.Registration, entropy.Registered) {}
+		c.Registered = func(jobs.Registration, jobs.Registered) {}
 	}
 	if c.Gossip == nil {
-		c.Gossip = func(*entropy.Gossip) {}
+		c.Gossip = func(*core.Gossip) {}
 	}
 	if c.Witness == nil {
-		c.Witness = func(*entropy.WitnessOrder) {}
+		c.Witness = func(*core.WitnessOrder) {}
 	}
 	if c.Missed == nil {
 		c.Missed = func(error) {}
@@ -66,12 +71,12 @@ func (c MemberConfig) withDefaults() MemberConfig {
 // the control plane, only then sends the token and the worker's key, and saves the response to disk. From then on it
 // rejects any other cluster.
 type Member struct {
-	*entropy.Client
+	*workerclient.Client
 	conf   MemberConfig
-	dial   entropy.ClientConfig // client configuration without a client certificate
-	secure bool                 // the connection uses TLS
-	stale  chan struct{}        // signaled when the control plane announces a different keyring or CA
-	newest atomic.Uint64        // the latest CA rotation version that the control plane announced
+	dial   workerclient.Config // client configuration without a client certificate
+	secure bool                // the connection uses TLS
+	stale  chan struct{}       // signaled when the control plane announces a different keyring or CA
+	newest atomic.Uint64       // the latest CA rotation version that the control plane announced
 
 	joining sync.Mutex // held while joining; acquired before mu
 
@@ -81,7 +86,7 @@ type Member struct {
 	saved bool                // the complete membership is saved on disk
 }
 
-var _ entropy.WorkerService = (*Member)(nil)
+var _ service.WorkerService = (*Member)(nil)
 
 // NewMember returns a client for the cluster that the worker has joined, or else for the one in its token. It does
 // not connect.
@@ -108,9 +113,8 @@ func NewMember(conf MemberConfig) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.dial = entropy.ClientConfig{Server: conf.Server, Token: token, WorkerKey: conf.Key, SigningKey: signing,
-		RootCAs: conf.RootCAs, Proxy: conf.Proxy, CAPin: known.CAPin, ClusterID: known.ClusterID}
-	m.dial.ProxyCAs = conf.RootCAs
+	m.dial = workerclient.Config{Key: conf.Key, SigningKey: signing, ClientConfig: entropy.ClientConfig{Server: conf.Server, Token: token,
+		RootCAs: conf.RootCAs, ProxyCAs: conf.RootCAs, Proxy: conf.Proxy, CAPin: known.CAPin, ClusterID: known.ClusterID}}
 	if m.dial.Epoch, err = identity.LoadEpoch(conf.Dir); err != nil {
 		return nil, err
 	}
@@ -128,7 +132,7 @@ func NewMember(conf MemberConfig) (*Member, error) {
 	proving.Certificate = (&identity.ClientCertificate{KeyFile: filepath.Join(conf.Dir, identity.ClientKeyFile),
 		CertFile: filepath.Join(conf.Dir, identity.ClientCertFile),
 		Fetch:    m.certify, Logger: m.conf.Logger}).Get
-	m.Client, err = entropy.NewClient(proving)
+	m.Client, err = workerclient.New(proving)
 	if err != nil {
 		return nil, err
 	}
@@ -152,18 +156,18 @@ func checkJoinToken(file, text string) error {
 	if err != nil {
 		return entropy.Errorf(entropy.CodeInvalid, "%s: %s", file, entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
 	}
-	if c.Role != entropy.RoleJoin {
+	if c.Role != core.RoleJoin {
 		return entropy.Errorf(entropy.CodeInvalid, "%s contains a token of role %s, but a worker needs a join token", file, c.Role).
 			WithHint("copy the control plane's worker.token, or create a join token: entropy token create --role join")
 	}
 	return nil
 }
 
-// Register implements [entropy.WorkerService]. It joins first if necessary, and rejects a reply from another cluster.
-func (m *Member) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
+// Register implements [service.WorkerService]. It joins first if necessary, and rejects a reply from another cluster.
+func (m *Member) Register(ctx context.Context, r jobs.Registration) (jobs.Registered, error) {
 	if err := m.join(ctx); err != nil {
 		m.conf.Missed(err)
-		return entropy.Registered{}, err
+		return jobs.Registered{}, err
 	}
 	r.Keyring = m.keyring()
 	reply, err := m.Client.Register(ctx, r)
@@ -172,15 +176,15 @@ func (m *Member) Register(ctx context.Context, r entropy.Registration) (entropy.
 	}
 	if err != nil {
 		m.conf.Missed(err)
-		return entropy.Registered{}, err
+		return jobs.Registered{}, err
 	}
 	m.conf.Registered(r, reply)
 	m.checkVersions(reply.Keyring, reply.Authority)
 	return reply, nil
 }
 
-// Heartbeat implements [entropy.WorkerService].
-func (m *Member) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.HeartbeatReply, error) {
+// Heartbeat implements [service.WorkerService].
+func (m *Member) Heartbeat(ctx context.Context, h jobs.Heartbeat) (jobs.HeartbeatReply, error) {
 	h.Keyring, h.Authority = m.keyring(), m.authority()
 	reply, err := m.Client.Heartbeat(ctx, h)
 	m.conf.Missed(err)
@@ -234,7 +238,7 @@ func (m *Member) Follow(ctx context.Context) {
 // confirming it to the control plane.
 func (m *Member) renew(ctx context.Context) error {
 	host, _ := os.Hostname() // for display only
-	joined, err := m.Client.Join(ctx, entropy.JoinRequest{Hostname: host, Keyring: m.keyring(), Authority: m.newest.Load()})
+	joined, err := m.Client.Join(ctx, auth.JoinRequest{Hostname: host, Keyring: m.keyring(), Authority: m.newest.Load()})
 	if err != nil {
 		return err
 	}
@@ -264,7 +268,7 @@ func (m *Member) renew(ctx context.Context) error {
 		return err
 	}
 	m.conf.Logger.Info("the cluster's keys have changed", "keyring", ring.Version, "stage", ring.Stage())
-	_, err = m.Client.Join(ctx, entropy.JoinRequest{Hostname: host, Keyring: ring.Version, Authority: next.Authority})
+	_, err = m.Client.Join(ctx, auth.JoinRequest{Hostname: host, Keyring: ring.Version, Authority: next.Authority})
 	return err
 }
 
@@ -281,13 +285,13 @@ func (m *Member) certify(ctx context.Context, csr string) (string, error) {
 	if conf.CAPin != "" {
 		conf.CAPin = known.CAPin
 	}
-	client, err := entropy.NewClient(conf)
+	client, err := workerclient.New(conf)
 	if err != nil {
 		return "", err
 	}
 	defer client.CloseIdle()
 	host, _ := os.Hostname() // for display only
-	joined, err := client.Join(ctx, entropy.JoinRequest{Hostname: host, Keyring: keyring, Authority: known.Authority, CSR: csr})
+	joined, err := client.Join(ctx, auth.JoinRequest{Hostname: host, Keyring: keyring, Authority: known.Authority, CSR: csr})
 	return joined.Certificate, err
 }
 
@@ -311,7 +315,7 @@ func (m *Member) join(ctx context.Context) error {
 		return nil
 	}
 	host, _ := os.Hostname() // for display only
-	joined, err := m.Client.Join(ctx, entropy.JoinRequest{Hostname: host})
+	joined, err := m.Client.Join(ctx, auth.JoinRequest{Hostname: host})
 	if err != nil {
 		return err
 	}
@@ -330,7 +334,7 @@ func (m *Member) join(ctx context.Context) error {
 }
 
 // accept validates a join response, and returns the resulting membership and keyring. The caller holds mu.
-func (m *Member) accept(j entropy.Joined) (identity.Membership, identity.Keyring, error) {
+func (m *Member) accept(j auth.Joined) (identity.Membership, identity.Keyring, error) {
 	fail := func(err error) (identity.Membership, identity.Keyring, error) {
 		return identity.Membership{}, identity.Keyring{}, err
 	}

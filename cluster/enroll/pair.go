@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/discovery"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -150,7 +152,7 @@ func (p *pairer) fetchIdentity(ctx context.Context) error {
 	}
 	ca := chain[len(chain)-1]
 	p.cluster, p.pin = ca.Subject.SerialNumber, identity.PinOf(ca)
-	if !ca.IsCA || entropy.ValidateID("cluster", p.cluster) != nil {
+	if !ca.IsCA || core.ValidateID("cluster", p.cluster) != nil {
 		return p.untrustedError("is not an Entropy control plane")
 	}
 	return nil
@@ -167,7 +169,7 @@ func (p *pairer) attempt(ctx context.Context) (done bool, err error) {
 	host, _ := os.Hostname() // for display only
 	facts := identity.Pairing{ClusterID: p.cluster, CAPin: p.pin, Worker: p.cfg.Name, KeyHash: identity.Hash(p.cfg.Key), WorkerNonce: identity.NewNonce()}
 	offer, err := p.client.StartPairing(ctx,
-		entropy.PairRequest{Worker: p.cfg.Name, Hostname: host, KeyHash: facts.KeyHash, Commitment: identity.Commit(facts.WorkerNonce)})
+		auth.PairRequest{Worker: p.cfg.Name, Hostname: host, KeyHash: facts.KeyHash, Commitment: identity.Commit(facts.WorkerNonce)})
 	if err == nil && !identity.IsDigest(offer.Nonce) {
 		return false, p.untrustedError("sent an invalid pairing response")
 	}

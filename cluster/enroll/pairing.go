@@ -11,6 +11,8 @@ import (
 	"unicode"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
@@ -65,8 +67,8 @@ func (p *pairing) expires() time.Time {
 }
 
 // info returns the pairing as an admin sees it.
-func (p *pairing) info() entropy.Pairing {
-	return entropy.Pairing{Worker: p.facts.Worker, Hostname: p.hostname, Address: p.address, Check: p.facts.Check(),
+func (p *pairing) info() auth.Pairing {
+	return auth.Pairing{Worker: p.facts.Worker, Hostname: p.hostname, Address: p.address, Check: p.facts.Check(),
 		StartedAt: p.started, ExpiresAt: p.expires(), Confirmed: p.confirmed}
 }
 
@@ -80,9 +82,9 @@ func (p *Pairings) expire(now time.Time) {
 }
 
 // Start implements [api.Pairings].
-func (p *Pairings) Start(ctx context.Context, r entropy.PairRequest, address string) (entropy.PairOffer, error) {
+func (p *Pairings) Start(ctx context.Context, r auth.PairRequest, address string) (auth.PairOffer, error) {
 	if err := checkPairRequest(r); err != nil {
-		return entropy.PairOffer{}, err
+		return auth.PairOffer{}, err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,17 +96,17 @@ func (p *Pairings) Start(ctx context.Context, r entropy.PairRequest, address str
 		}
 	}
 	if err := p.admit(address, now); err != nil {
-		return entropy.PairOffer{}, err
+		return auth.PairOffer{}, err
 	}
 	if err := p.tokens.checkNameFree(ctx, r.Worker, r.KeyHash); err != nil { // checked after p.admit, so that probing for worker names is rate-limited
-		return entropy.PairOffer{}, err
+		return auth.PairOffer{}, err
 	}
 	pin, _ := p.tokens.conf.Authority.Proof()
 	x := &pairing{id: entropy.NewID(), commitment: r.Commitment, hostname: r.Hostname, address: address, started: now,
 		facts: identity.Pairing{ClusterID: p.tokens.conf.ClusterID, CAPin: pin, Worker: r.Worker, KeyHash: r.KeyHash, ControlNonce: identity.NewNonce()}}
 	p.open[x.id] = x
 	p.logger.Info("a worker without a token asks to be let in; entropy worker pair shows it", "worker", r.Worker, "host", r.Hostname, "address", address)
-	return entropy.PairOffer{ID: x.id, Nonce: x.facts.ControlNonce}, nil
+	return auth.PairOffer{ID: x.id, Nonce: x.facts.ControlNonce}, nil
 }
 
 // admit counts a new pairing, or returns an error if it would exceed a limit.
@@ -129,8 +131,8 @@ func (p *Pairings) admit(address string, now time.Time) error {
 }
 
 // checkPairRequest validates a pairing request, whose fields are untrusted and will be shown to an admin.
-func checkPairRequest(r entropy.PairRequest) error {
-	if err := entropy.ValidateID("worker name", string(r.Worker)); err != nil {
+func checkPairRequest(r auth.PairRequest) error {
+	if err := core.ValidateID("worker name", string(r.Worker)); err != nil {
 		return err
 	}
 	if len(r.Hostname) > api.MaxHostname || strings.ContainsFunc(r.Hostname, func(c rune) bool { return !unicode.IsPrint(c) }) {
@@ -165,52 +167,52 @@ func (p *Pairings) Reveal(_ context.Context, id, nonce string) error {
 }
 
 // State implements [api.Pairings].
-func (p *Pairings) State(_ context.Context, id string) (entropy.PairState, error) {
+func (p *Pairings) State(_ context.Context, id string) (auth.PairState, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.expire(p.now())
 	x := p.open[id]
 	if x == nil {
-		return entropy.PairState{}, errPairingGone
+		return auth.PairState{}, errPairingGone
 	}
-	return entropy.PairState{Confirmed: x.confirmed, Proof: x.proof}, nil
+	return auth.PairState{Confirmed: x.confirmed, Proof: x.proof}, nil
 }
 
 // List implements [api.Pairings].
-func (p *Pairings) List(context.Context) ([]entropy.Pairing, error) {
+func (p *Pairings) List(context.Context) ([]auth.Pairing, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.expire(p.now())
-	list := []entropy.Pairing{}
+	list := []auth.Pairing{}
 	for _, x := range p.open {
 		if x.facts.WorkerNonce != "" {
 			list = append(list, x.info())
 		}
 	}
-	slices.SortFunc(list, func(a, b entropy.Pairing) int {
+	slices.SortFunc(list, func(a, b auth.Pairing) int {
 		return cmp.Or(a.StartedAt.Compare(b.StartedAt), cmp.Compare(a.Worker, b.Worker))
 	})
 	return list, nil
 }
 
 // Confirm implements [api.Pairings].
-func (p *Pairings) Confirm(ctx context.Context, code string) (entropy.Pairing, error) {
+func (p *Pairings) Confirm(ctx context.Context, code string) (auth.Pairing, error) {
 	check, secret, err := identity.ParseCode(code)
 	if err != nil {
-		return entropy.Pairing{}, err
+		return auth.Pairing{}, err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.expire(p.now())
 	x, err := p.find(check)
 	if err != nil {
-		return entropy.Pairing{}, err
+		return auth.Pairing{}, err
 	}
 	if err := p.tokens.enroll(ctx, x.facts.Worker, x.facts.KeyHash, x.hostname); err != nil {
-		return entropy.Pairing{}, err
+		return auth.Pairing{}, err
 	}
 	x.confirmed, x.proof = true, x.facts.Proof(secret)
-	p.logger.Info("a worker was paired", "worker", x.facts.Worker, "host", x.hostname, "address", x.address, "by", entropy.PrincipalFrom(ctx))
+	p.logger.Info("a worker was paired", "worker", x.facts.Worker, "host", x.hostname, "address", x.address, "by", core.PrincipalFrom(ctx))
 	return x.info(), nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/cluster/discovery"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
@@ -20,7 +21,7 @@ func TestPairingLimits(t *testing.T) {
 	p := NewPairings(newTokens(t, new(memory), func() time.Time { return now }))
 	start := func(i int, address string) (string, string, error) {
 		nonce := identity.NewNonce()
-		o, err := p.Start(t.Context(), entropy.PairRequest{Worker: entropy.WorkerID(fmt.Sprintf("w%d", i)), KeyHash: strings.Repeat("ab", 32), Commitment: identity.Commit(nonce)}, address)
+		o, err := p.Start(t.Context(), auth.PairRequest{Worker: entropy.WorkerID(fmt.Sprintf("w%d", i)), KeyHash: strings.Repeat("ab", 32), Commitment: identity.Commit(nonce)}, address)
 		return o.ID, nonce, err
 	}
 	begun := 0
@@ -69,7 +70,7 @@ func TestPairingLimits(t *testing.T) {
 	if _, err := p.Confirm(t.Context(), code); entropy.ErrorCode(err) != entropy.CodeConflict || len(p.open) > 0 {
 		t.Errorf("two with one check: %v, %d wait", err, len(p.open))
 	}
-	for name, r := range map[string]entropy.PairRequest{
+	for name, r := range map[string]auth.PairRequest{
 		"name": {Worker: "a b"}, "host": {Worker: "w", Hostname: "h\x1b[2J"}, "long host": {Worker: "w", Hostname: strings.Repeat("h", 256)},
 		"key": {Worker: "w", Commitment: strings.Repeat("ab", 32)}, "commitment": {Worker: "w", KeyHash: strings.Repeat("ab", 32), Commitment: "AB"},
 	} {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // A user is represented by a named token. A token that reuses the name of an expired one belongs to the same user.
@@ -13,10 +15,10 @@ import (
 
 // applyUserSpec copies a user's settings from spec to t. It fails with CodeConflict if an active user has that name. The
 // caller holds the lock.
-func (ts *Tokens) applyUserSpec(t *entropy.Token, spec entropy.TokenSpec, now time.Time) error {
+func (ts *Tokens) applyUserSpec(t *auth.Token, spec auth.TokenSpec, now time.Time) error {
 	switch other := ts.person(spec.Name); {
 	case other == nil:
-	case other.State(now) == entropy.TokenActive:
+	case other.State(now) == auth.TokenActive:
 		return entropy.Errorf(entropy.CodeConflict, "user %s already exists", spec.Name).
 			WithHint("to give this user a new secret, run: entropy token rotate %s", other.ID)
 	default:
@@ -32,9 +34,9 @@ func (ts *Tokens) applyUserSpec(t *entropy.Token, spec entropy.TokenSpec, now ti
 }
 
 // person returns the newest token with a user's name, or nil if there has never been one. The caller holds the lock.
-func (ts *Tokens) person(name string) (newest *entropy.Token) {
+func (ts *Tokens) person(name string) (newest *auth.Token) {
 	for _, t := range ts.tokens {
-		if t.Role == entropy.RolePerson && t.Name == name && (newest == nil || t.CreatedAt.After(newest.CreatedAt)) {
+		if t.Role == core.RolePerson && t.Name == name && (newest == nil || t.CreatedAt.After(newest.CreatedAt)) {
 			newest = t
 		}
 	}
@@ -43,26 +45,26 @@ func (ts *Tokens) person(name string) (newest *entropy.Token) {
 
 // Change implements [api.Tokens]. The change applies from the user's next request. If it reduces access, the user's
 // open streams are closed.
-func (ts *Tokens) Change(ctx context.Context, id string, c entropy.TokenChange) (entropy.TokenInfo, error) {
+func (ts *Tokens) Change(ctx context.Context, id string, c auth.TokenChange) (auth.TokenInfo, error) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	t, now := ts.tokens[id], ts.conf.Now()
 	switch {
 	case t == nil:
-		return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "token %s not found", id).WithHint("list tokens with: entropy token ls")
-	case t.Role != entropy.RolePerson || t.State(now) != entropy.TokenActive:
-		return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeConflict,
+		return auth.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "token %s not found", id).WithHint("list tokens with: entropy token ls")
+	case t.Role != core.RolePerson || t.State(now) != auth.TokenActive:
+		return auth.TokenInfo{}, entropy.Errorf(entropy.CodeConflict,
 			"token %s is %s and has role %s: only an active token of role person can change its level or tenant", id, t.State(now), t.Role).
 			WithHint("list users with: entropy user ls")
 	case cmp.Or(c.Level, t.Level) == t.Level && cmp.Or(c.Tenant, t.Tenant) == t.Tenant:
 		return t.Info(now), nil
 	}
-	change, err := t.Become(c, entropy.PrincipalFrom(ctx).String(), now)
+	change, err := t.Become(c, core.PrincipalFrom(ctx).String(), now)
 	if err == nil {
 		err = ts.record(ctx, change)
 	}
 	if err != nil {
-		return entropy.TokenInfo{}, err
+		return auth.TokenInfo{}, err
 	}
 	return ts.tokens[id].Info(now), nil
 }
@@ -74,8 +76,8 @@ func (ts *Tokens) MayAsk(name, command string, guarded bool) bool {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	t := ts.person(name)
-	if t != nil && (t.Level == entropy.RoleAdmin || t.Level == entropy.RoleOperator) {
+	if t != nil && (t.Level == core.RoleAdmin || t.Level == core.RoleOperator) {
 		return true
 	}
-	return t != nil && t.Level == entropy.RoleUser && !guarded
+	return t != nil && t.Level == core.RoleUser && !guarded
 }

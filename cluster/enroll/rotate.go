@@ -6,45 +6,46 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
 
 // Rotate implements [api.Tokens]. A token has at most two valid secrets, so a second rotation is rejected until the old
 // secret from the first rotation has expired.
-func (ts *Tokens) Rotate(ctx context.Context, id string, r entropy.TokenRotation) (entropy.CreatedToken, error) {
+func (ts *Tokens) Rotate(ctx context.Context, id string, r auth.TokenRotation) (auth.CreatedToken, error) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	t, now := ts.tokens[id], ts.conf.Now().UTC().Truncate(time.Millisecond)
 	if err := rotatable(t, id, now); err != nil {
-		return entropy.CreatedToken{}, err
+		return auth.CreatedToken{}, err
 	}
 	secret, err := identity.NewSecret(t.Role, t.ID)
 	if err != nil {
-		return entropy.CreatedToken{}, err
+		return auth.CreatedToken{}, err
 	}
 	sealed, err := ts.seal(t.ID, t.Role, secret)
 	if err != nil {
-		return entropy.CreatedToken{}, err
+		return auth.CreatedToken{}, err
 	}
-	until := now.Add(cmp.Or(r.Overlap.D(), entropy.DefaultOverlap))
-	change, err := t.Rotate(identity.Hash(secret), sealed, until, entropy.PrincipalFrom(ctx).String(), now)
+	until := now.Add(cmp.Or(r.Overlap.D(), auth.DefaultOverlap))
+	change, err := t.Rotate(identity.Hash(secret), sealed, until, core.PrincipalFrom(ctx).String(), now)
 	if err != nil {
-		return entropy.CreatedToken{}, err
+		return auth.CreatedToken{}, err
 	}
 	if err := ts.record(ctx, change); err != nil {
-		return entropy.CreatedToken{}, err
+		return auth.CreatedToken{}, err
 	}
 	ts.rewrite(t, ts.ticket(secret))
-	return entropy.CreatedToken{TokenInfo: ts.tokens[id].Info(now), Token: ts.text(t, secret)}, nil
+	return auth.CreatedToken{TokenInfo: ts.tokens[id].Info(now), Token: ts.text(t, secret)}, nil
 }
 
 // rotatable returns an error if a token cannot be rotated now.
-func rotatable(t *entropy.Token, id string, now time.Time) error {
+func rotatable(t *auth.Token, id string, now time.Time) error {
 	if t == nil {
 		return entropy.Errorf(entropy.CodeNotFound, "token %s not found", id).WithHint("list tokens with: entropy token ls")
 	}
-	if state := t.State(now); state != entropy.TokenActive {
+	if state := t.State(now); state != auth.TokenActive {
 		return entropy.Errorf(entropy.CodeConflict, "token %s is %s and cannot be rotated", id, state).
 			WithHint("create another: %s", identity.Replacement(t))
 	}

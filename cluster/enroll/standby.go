@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/api"
 )
@@ -17,14 +18,14 @@ const standbyTTL = time.Hour
 func (ts *Tokens) AdmitStandby(ctx context.Context, host string, admit func() error) error {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	id, now := tokenOf(entropy.PrincipalFrom(ctx)), ts.conf.Now()
+	id, now := tokenOf(core.PrincipalFrom(ctx)), ts.conf.Now()
 	t := ts.tokens[id]
-	if t == nil || t.Role != core.RoleStandby || t.State(now) != entropy.TokenActive {
+	if t == nil || t.Role != core.RoleStandby || t.State(now) != auth.TokenActive {
 		return ts.refuse(ctx, api.Joining{Token: id, Hostname: host},
 			entropy.Errorf(entropy.CodeForbidden, "this standby token has been used, perhaps by an interrupted attempt, so it does not admit %s", host).
 				WithHint("get another on the control plane's host: entropy token create --role standby"))
 	}
-	used, err := t.Change(entropy.TokenUsed, entropy.TokenUse{Reason: "a standby joined from " + host}, now)
+	used, err := t.Change(auth.TokenUsed, auth.TokenUse{Reason: "a standby joined from " + host}, now)
 	if err != nil {
 		return err
 	}

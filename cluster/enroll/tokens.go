@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/discovery"
@@ -52,14 +53,14 @@ type Tokens struct {
 	conf Config
 	// ShutOut, if set, closes a bus user's connections. Executes, if set, is called with the commands of each new
 	// executor token. Set both before serving the API.
-	ShutOut  func(t entropy.TokenInfo)
+	ShutOut  func(t auth.TokenInfo)
 	Executes func(ctx context.Context, commands []string)
 
 	files []string // paths of the initial token files
 
 	mu       sync.Mutex // held while a change is journaled, which is acceptable because changes are rare
-	tokens   map[string]*entropy.Token
-	enrolled map[entropy.WorkerID]*entropy.Enrollment
+	tokens   map[string]*auth.Token
+	enrolled map[entropy.WorkerID]*auth.Enrollment
 	refused  map[string]time.Time // time of the last journaled rejection, by token ID
 	beacons  map[discovery.KeyID]beacon
 }
@@ -72,7 +73,7 @@ func NewTokens(conf Config) *Tokens {
 		conf.Now = time.Now
 	}
 	conf.Logger = cmp.Or(conf.Logger, slog.New(slog.DiscardHandler))
-	return &Tokens{conf: conf, tokens: map[string]*entropy.Token{}, enrolled: map[entropy.WorkerID]*entropy.Enrollment{},
+	return &Tokens{conf: conf, tokens: map[string]*auth.Token{}, enrolled: map[entropy.WorkerID]*auth.Enrollment{},
 		refused: map[string]time.Time{}, beacons: map[discovery.KeyID]beacon{}}
 }
 
@@ -85,8 +86,8 @@ func (ts *Tokens) Load(ctx context.Context) error {
 	for _, t := range tokens {
 		ts.applyToken(t)
 	}
-	err = ts.conf.Journal.Documents(ctx, entropy.KindEnrollment, func(d entropy.Document) error {
-		e := d.(*entropy.Enrollment)
+	err = ts.conf.Journal.Documents(ctx, auth.KindEnrollment, func(d core.Document) error {
+		e := d.(*auth.Enrollment)
 		if former := strings.Fields(e.FormerKeys); len(former) > 0 { // revoke the previous key, so that its machine is told why it is refused
 			ts.conf.Auth.RevokeWorkerKey(e.ID, former[len(former)-1])
 		}
@@ -106,7 +107,7 @@ func (ts *Tokens) Load(ctx context.Context) error {
 }
 
 // applyEnrollment stores an enrollment in memory, and adds or revokes the worker's key in the authenticator.
-func (ts *Tokens) applyEnrollment(e *entropy.Enrollment) {
+func (ts *Tokens) applyEnrollment(e *auth.Enrollment) {
 	ts.enrolled[e.ID] = e
 	if e.Revoked {
 		ts.conf.Auth.RevokeWorkerKey(e.ID, e.KeyHash)
@@ -119,7 +120,7 @@ func (ts *Tokens) applyEnrollment(e *entropy.Enrollment) {
 }
 
 // applyToken stores a token in memory, and updates the authenticator and the discovery keys.
-func (ts *Tokens) applyToken(t *entropy.Token) {
+func (ts *Tokens) applyToken(t *auth.Token) {
 	old := ts.tokens[t.ID]
 	ts.tokens[t.ID] = t
 	ts.conf.Auth.Add(*t)
@@ -134,7 +135,7 @@ func (ts *Tokens) applyToken(t *entropy.Token) {
 
 // make generates a token for a role. Its discovery key is encrypted, because the token is stored in an event and
 // events may be published.
-func (ts *Tokens) make(role entropy.Role) (secret string, t entropy.Token, err error) {
+func (ts *Tokens) make(role core.Role) (secret string, t auth.Token, err error) {
 	if secret, t, err = identity.New(role); err != nil {
 		return "", t, err
 	}
@@ -145,12 +146,12 @@ func (ts *Tokens) make(role entropy.Role) (secret string, t entropy.Token, err e
 // ticket returns the token text given to users: the secret together with the cluster ID and CA pin.
 func (ts *Tokens) ticket(secret string) string {
 	pin, _ := ts.conf.Authority.Proof()
-	return entropy.Ticket{ClusterID: ts.conf.ClusterID, CAPin: pin, Secret: secret}.String()
+	return auth.Ticket{ClusterID: ts.conf.ClusterID, CAPin: pin, Secret: secret}.String()
 }
 
 // add journals a token and activates it.
-func (ts *Tokens) add(ctx context.Context, t entropy.Token) error {
-	change, err := entropy.NewToken(t)
+func (ts *Tokens) add(ctx context.Context, t auth.Token) error {
+	change, err := auth.NewToken(t)
 	if err != nil {
 		return err
 	}
@@ -159,15 +160,15 @@ func (ts *Tokens) add(ctx context.Context, t entropy.Token) error {
 
 // record journals changes to tokens and enrollments, and then applies them in memory. It ignores cancellation of ctx,
 // so that the journal and memory cannot diverge.
-func (ts *Tokens) record(ctx context.Context, changes ...entropy.Change) error {
+func (ts *Tokens) record(ctx context.Context, changes ...core.Change) error {
 	if _, err := ts.conf.Journal.Append(context.WithoutCancel(ctx), changes...); err != nil {
 		return err
 	}
 	for _, c := range changes {
 		switch s := c.State.(type) {
-		case *entropy.Token:
+		case *auth.Token:
 			ts.applyToken(s)
-		case *entropy.Enrollment:
+		case *auth.Enrollment:
 			ts.applyEnrollment(s)
 		}
 	}
@@ -175,50 +176,50 @@ func (ts *Tokens) record(ctx context.Context, changes ...entropy.Change) error {
 }
 
 // Create implements [api.Tokens].
-func (ts *Tokens) Create(ctx context.Context, spec entropy.TokenSpec) (entropy.CreatedToken, error) {
+func (ts *Tokens) Create(ctx context.Context, spec auth.TokenSpec) (auth.CreatedToken, error) {
 	t, err := ts.create(ctx, spec)
-	if err == nil && spec.Role == entropy.RoleExecutor && ts.Executes != nil {
+	if err == nil && spec.Role == core.RoleExecutor && ts.Executes != nil {
 		ts.Executes(ctx, t.Commands)
 	}
 	return t, err
 }
 
-func (ts *Tokens) create(ctx context.Context, spec entropy.TokenSpec) (entropy.CreatedToken, error) {
+func (ts *Tokens) create(ctx context.Context, spec auth.TokenSpec) (auth.CreatedToken, error) {
 	if err := spec.Validate(); err != nil {
-		return entropy.CreatedToken{}, err
+		return auth.CreatedToken{}, err
 	}
 	if spec.Role == core.RoleStandby {
 		spec.Uses, spec.TTL = 1, cmp.Or(spec.TTL, entropy.Duration(standbyTTL))
 	}
 	secret, t, err := ts.make(spec.Role)
 	if err != nil {
-		return entropy.CreatedToken{}, err
+		return auth.CreatedToken{}, err
 	}
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	now := ts.conf.Now().UTC().Truncate(time.Millisecond)
 	if ts.active("", now) >= maxTokens {
-		return entropy.CreatedToken{}, entropy.Errorf(entropy.CodeOverloaded, "the limit of %d tokens is reached", maxTokens).
+		return auth.CreatedToken{}, entropy.Errorf(entropy.CodeOverloaded, "the limit of %d tokens is reached", maxTokens).
 			WithHint("list them with entropy token ls, and revoke those that are not needed")
 	}
-	t.CreatedAt, t.CreatedBy, t.Note, t.MaxUses = now, entropy.PrincipalFrom(ctx).String(), spec.Note, spec.Uses
+	t.CreatedAt, t.CreatedBy, t.Note, t.MaxUses = now, core.PrincipalFrom(ctx).String(), spec.Note, spec.Uses
 	if err := ts.applySpec(&t, spec, now); err != nil {
-		return entropy.CreatedToken{}, err
+		return auth.CreatedToken{}, err
 	}
 	if spec.TTL > 0 {
 		expires := now.Add(spec.TTL.D())
 		t.ExpiresAt = &expires
 	}
 	if err := ts.add(ctx, t); err != nil {
-		return entropy.CreatedToken{}, err
+		return auth.CreatedToken{}, err
 	}
-	return entropy.CreatedToken{TokenInfo: t.Info(now), Token: ts.text(&t, secret)}, nil
+	return auth.CreatedToken{TokenInfo: t.Info(now), Token: ts.text(&t, secret)}, nil
 }
 
 // active counts the active tokens of a role, or of all roles if role is "".
-func (ts *Tokens) active(role entropy.Role, now time.Time) (n int) {
+func (ts *Tokens) active(role core.Role, now time.Time) (n int) {
 	for _, t := range ts.tokens {
-		if (role == "" || t.Role == role) && t.State(now) == entropy.TokenActive {
+		if (role == "" || t.Role == role) && t.State(now) == auth.TokenActive {
 			n++
 		}
 	}
@@ -226,14 +227,14 @@ func (ts *Tokens) active(role entropy.Role, now time.Time) (n int) {
 }
 
 // List implements [api.Tokens].
-func (ts *Tokens) List(context.Context) ([]entropy.TokenInfo, error) {
+func (ts *Tokens) List(context.Context) ([]auth.TokenInfo, error) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	list := make([]entropy.TokenInfo, 0, len(ts.tokens))
+	list := make([]auth.TokenInfo, 0, len(ts.tokens))
 	for _, t := range ts.tokens {
 		list = append(list, t.Info(ts.conf.Now()))
 	}
-	slices.SortFunc(list, func(a, b entropy.TokenInfo) int {
+	slices.SortFunc(list, func(a, b auth.TokenInfo) int {
 		if c := a.CreatedAt.Compare(b.CreatedAt); c != 0 {
 			return c
 		}
@@ -247,7 +248,7 @@ func (ts *Tokens) List(context.Context) ([]entropy.TokenInfo, error) {
 
 // Revoke implements [api.Tokens]. It refuses to revoke the last admin token, because only a restart could then create
 // another.
-func (ts *Tokens) Revoke(ctx context.Context, id string) (entropy.TokenInfo, error) {
+func (ts *Tokens) Revoke(ctx context.Context, id string) (auth.TokenInfo, error) {
 	info, err := ts.revoke(ctx, id)
 	if err == nil && info.Role.OnBus() && ts.ShutOut != nil {
 		ts.ShutOut(info) // without the lock, because the bus calls back into User
@@ -255,25 +256,25 @@ func (ts *Tokens) Revoke(ctx context.Context, id string) (entropy.TokenInfo, err
 	return info, err
 }
 
-func (ts *Tokens) revoke(ctx context.Context, id string) (entropy.TokenInfo, error) {
+func (ts *Tokens) revoke(ctx context.Context, id string) (auth.TokenInfo, error) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	t, now := ts.tokens[id], ts.conf.Now()
 	switch {
 	case t == nil:
-		return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "token %s not found", id).WithHint("list tokens with: entropy token ls")
+		return auth.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "token %s not found", id).WithHint("list tokens with: entropy token ls")
 	case t.Revoked:
 		return t.Info(now), nil
-	case t.Role == entropy.RoleAdmin && t.State(now) == entropy.TokenActive && ts.active(entropy.RoleAdmin, now) == 1:
-		return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeConflict, "%s is the only valid admin token", id).
+	case t.Role == core.RoleAdmin && t.State(now) == auth.TokenActive && ts.active(core.RoleAdmin, now) == 1:
+		return auth.TokenInfo{}, entropy.Errorf(entropy.CodeConflict, "%s is the only valid admin token", id).
 			WithHint("create another first: entropy token create --role admin")
 	}
-	change, err := t.Change(entropy.TokenRevoked, entropy.TokenUse{Principal: entropy.PrincipalFrom(ctx).String()}, now)
+	change, err := t.Change(auth.TokenRevoked, auth.TokenUse{Principal: core.PrincipalFrom(ctx).String()}, now)
 	if err != nil {
-		return entropy.TokenInfo{}, err
+		return auth.TokenInfo{}, err
 	}
 	if err := ts.record(ctx, change); err != nil {
-		return entropy.TokenInfo{}, err
+		return auth.TokenInfo{}, err
 	}
 	return ts.tokens[id].Info(now), nil
 }

@@ -9,6 +9,10 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
@@ -22,7 +26,7 @@ type memory struct {
 
 var errFull = errors.New("the disk is full")
 
-func (m *memory) Append(_ context.Context, changes ...entropy.Change) (entropy.Position, error) {
+func (m *memory) Append(_ context.Context, changes ...core.Change) (entropy.Position, error) {
 	if m.full {
 		return entropy.Position{}, errFull
 	}
@@ -43,12 +47,12 @@ func (m *memory) Append(_ context.Context, changes ...entropy.Change) (entropy.P
 	return entropy.Position{}, nil
 }
 
-func (m *memory) Documents(_ context.Context, kind string, f func(entropy.Document) error) error {
+func (m *memory) Documents(_ context.Context, kind string, f func(core.Document) error) error {
 	for _, entity := range m.order {
 		if k, _ := entropy.SplitEntity(entity); k != kind {
 			continue
 		}
-		d := entropy.NewDocument(entity)
+		d := service.NewDocument(entity)
 		for _, e := range m.events[entity] {
 			if err := d.Apply(e); err != nil {
 				return err
@@ -61,17 +65,17 @@ func (m *memory) Documents(_ context.Context, kind string, f func(entropy.Docume
 	return nil
 }
 
-func (m *memory) Tokens(ctx context.Context) (all []*entropy.Token, err error) {
-	err = m.Documents(ctx, entropy.KindToken, func(d entropy.Document) error {
-		all = append(all, d.(*entropy.Token))
+func (m *memory) Tokens(ctx context.Context) (all []*auth.Token, err error) {
+	err = m.Documents(ctx, core.KindToken, func(d core.Document) error {
+		all = append(all, d.(*auth.Token))
 		return nil
 	})
 	return all, err
 }
 
-func (m *memory) Workers(context.Context) ([]*entropy.Worker, error) { return nil, nil }
+func (m *memory) Workers(context.Context) ([]*jobs.Worker, error) { return nil, nil }
 
-func (m *memory) Worker(_ context.Context, id entropy.WorkerID) (*entropy.Worker, error) {
+func (m *memory) Worker(_ context.Context, id entropy.WorkerID) (*jobs.Worker, error) {
 	return nil, entropy.Errorf(entropy.CodeNotFound, "there is no worker %s", id)
 }
 
@@ -108,13 +112,13 @@ func TestTokensFollowTheJournal(t *testing.T) {
 	clock := func() time.Time { return now }
 	j := new(memory)
 	ts := newTokens(t, j, clock)
-	made, err := ts.Create(t.Context(), entropy.TokenSpec{Role: entropy.RoleJoin, Uses: 1})
+	made, err := ts.Create(t.Context(), auth.TokenSpec{Role: core.RoleJoin, Uses: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
 	w1 := api.Joining{Token: made.ID, Worker: "w1", KeyHash: identity.Hash("w1's"), Hostname: "h"}
 	j.full = true
-	if _, err := ts.Create(t.Context(), entropy.TokenSpec{Role: entropy.RoleAdmin}); !errors.Is(err, errFull) {
+	if _, err := ts.Create(t.Context(), auth.TokenSpec{Role: core.RoleAdmin}); !errors.Is(err, errFull) {
 		t.Errorf("a token that is not journaled: %v", err)
 	}
 	if _, err := ts.Join(t.Context(), w1); !errors.Is(err, errFull) {
@@ -139,10 +143,10 @@ func TestTokensFollowTheJournal(t *testing.T) {
 		}
 		ts = newTokens(t, j, clock)
 	}
-	if n := len(slices.DeleteFunc(slices.Clone(j.events[entropy.Entity(entropy.KindToken, made.ID)]), func(e entropy.Event) bool { return e.Type != entropy.TokenRefused })); n != 2 {
+	if n := len(slices.DeleteFunc(slices.Clone(j.events[core.Entity(core.KindToken, made.ID)]), func(e entropy.Event) bool { return e.Type != auth.TokenRefused })); n != 2 {
 		t.Errorf("%d refusals are journaled, want one a minute of each process", n)
 	}
-	if _, err := ts.Create(t.Context(), entropy.TokenSpec{Role: entropy.RoleExecutor, Name: "fabric", Commands: []string{"x"}}); entropy.ErrorCode(err) != entropy.CodeConflict {
+	if _, err := ts.Create(t.Context(), auth.TokenSpec{Role: core.RoleExecutor, Name: "fabric", Commands: []string{"x"}}); entropy.ErrorCode(err) != entropy.CodeConflict {
 		t.Errorf("a reserved name: %v", err)
 	}
 }
@@ -151,7 +155,7 @@ func TestTokensFollowTheJournal(t *testing.T) {
 func TestUsersOfTheBus(t *testing.T) {
 	t.Parallel()
 	ts := newTokens(t, new(memory), time.Now)
-	made, err := ts.Create(t.Context(), entropy.TokenSpec{Role: entropy.RoleExecutor, Name: "robot", Commands: []string{"move"}})
+	made, err := ts.Create(t.Context(), auth.TokenSpec{Role: core.RoleExecutor, Name: "robot", Commands: []string{"move"}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // revoked reports whether a key of a worker was revoked.
@@ -24,11 +26,11 @@ func nameTakenHint(id entropy.WorkerID) string {
 }
 
 // enrolling returns the change that enrolls a worker under a new or freed name.
-func (ts *Tokens) enrolling(e entropy.Enrollment) (entropy.Change, error) {
+func (ts *Tokens) enrolling(e auth.Enrollment) (core.Change, error) {
 	if freed := ts.enrolled[e.ID]; freed != nil {
 		return freed.Replace(e)
 	}
-	return entropy.NewEnrollment(e)
+	return auth.NewEnrollment(e)
 }
 
 func errKeyRevoked(id entropy.WorkerID) *entropy.Error {
@@ -38,48 +40,48 @@ func errKeyRevoked(id entropy.WorkerID) *entropy.Error {
 
 // RevokeWorker implements [api.Tokens]. A worker that joined under an earlier release first gets an enrollment
 // record. An in-process worker has no credential, and cannot be revoked.
-func (ts *Tokens) RevokeWorker(ctx context.Context, id entropy.WorkerID) (entropy.RevokedWorker, error) {
+func (ts *Tokens) RevokeWorker(ctx context.Context, id entropy.WorkerID) (auth.RevokedWorker, error) {
 	return ts.endWorker(ctx, id, false)
 }
 
 // RemoveWorker implements [api.WorkerRemover].
-func (ts *Tokens) RemoveWorker(ctx context.Context, id entropy.WorkerID) (entropy.RevokedWorker, error) {
+func (ts *Tokens) RemoveWorker(ctx context.Context, id entropy.WorkerID) (auth.RevokedWorker, error) {
 	return ts.endWorker(ctx, id, true)
 }
 
 // endWorker revokes a worker's key, and frees its name if asked to.
-func (ts *Tokens) endWorker(ctx context.Context, id entropy.WorkerID, free bool) (entropy.RevokedWorker, error) {
+func (ts *Tokens) endWorker(ctx context.Context, id entropy.WorkerID, free bool) (auth.RevokedWorker, error) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	hash, _, err := ts.keyOf(ctx, id)
 	switch {
 	case err != nil:
-		return entropy.RevokedWorker{}, err
+		return auth.RevokedWorker{}, err
 	case hash == "" && ts.enrolled[id] == nil:
-		return entropy.RevokedWorker{}, entropy.Errorf(entropy.CodeNotFound, "no worker named %s has joined", id).WithHint("list workers with: entropy workers")
+		return auth.RevokedWorker{}, entropy.Errorf(entropy.CodeNotFound, "no worker named %s has joined", id).WithHint("list workers with: entropy workers")
 	case ts.conf.Keyring.Local(id):
-		return entropy.RevokedWorker{}, entropy.Errorf(entropy.CodeConflict, "worker %s runs in the control plane's own process", id).
+		return auth.RevokedWorker{}, entropy.Errorf(entropy.CodeConflict, "worker %s runs in the control plane's own process", id).
 			WithHint("stop the control plane and start it with entropy control, which runs no worker")
 	}
 	e, err := ts.enrollment(ctx, id)
 	if err != nil {
-		return entropy.RevokedWorker{}, err
+		return auth.RevokedWorker{}, err
 	}
 	end, done := e.Revoke, e.Revoked
 	if free {
 		end, done = e.Free, e.Freed
 	}
 	if !done {
-		change, err := end(entropy.PrincipalFrom(ctx).String(), ts.conf.Now())
+		change, err := end(core.PrincipalFrom(ctx).String(), ts.conf.Now())
 		if err == nil {
 			err = ts.record(ctx, change)
 		}
 		if err != nil {
-			return entropy.RevokedWorker{}, err
+			return auth.RevokedWorker{}, err
 		}
-		ts.conf.Logger.Warn("a worker's key was revoked", "worker", id, "name_freed", free, "by", entropy.PrincipalFrom(ctx))
+		ts.conf.Logger.Warn("a worker's key was revoked", "worker", id, "name_freed", free, "by", core.PrincipalFrom(ctx))
 	}
-	return entropy.RevokedWorker{WorkerID: id, Hostname: e.Hostname, JoinedAt: e.JoinedAt}, nil
+	return auth.RevokedWorker{WorkerID: id, Hostname: e.Hostname, JoinedAt: e.JoinedAt}, nil
 }
 
 // BindWorker implements [api.Tokens].
@@ -100,7 +102,7 @@ func (ts *Tokens) BindWorker(ctx context.Context, id entropy.WorkerID, public [e
 
 // enrollment returns a worker's enrollment record, creating it if the worker joined under an earlier release. The
 // caller holds the lock.
-func (ts *Tokens) enrollment(ctx context.Context, id entropy.WorkerID) (*entropy.Enrollment, error) {
+func (ts *Tokens) enrollment(ctx context.Context, id entropy.WorkerID) (*auth.Enrollment, error) {
 	if e := ts.enrolled[id]; e != nil {
 		return e, nil
 	}
@@ -108,7 +110,7 @@ func (ts *Tokens) enrollment(ctx context.Context, id entropy.WorkerID) (*entropy
 	if err != nil {
 		return nil, err
 	}
-	made, err := entropy.NewEnrollment(entropy.Enrollment{ID: id, KeyHash: hash, Hostname: host, JoinedAt: ts.conf.Now().UTC().Truncate(time.Millisecond)})
+	made, err := auth.NewEnrollment(auth.Enrollment{ID: id, KeyHash: hash, Hostname: host, JoinedAt: ts.conf.Now().UTC().Truncate(time.Millisecond)})
 	if err == nil {
 		err = ts.record(ctx, made)
 	}

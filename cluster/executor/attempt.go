@@ -13,6 +13,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -114,7 +116,7 @@ func (r *run) bind(a *attempt, msg jetstream.Msg, wait time.Duration, deadline t
 			}
 		}
 	}()
-	v, err := r.report(asking, r.envelope(entropy.ActionAcceptedType, a.rec, entropy.ActionReport{}))
+	v, err := r.report(asking, r.envelope(actions.ActionAcceptedType, a.rec, actions.ActionReport{}))
 	switch {
 	case errors.Is(err, errTimeout):
 		// The attempt may have been assigned to this process, with only the reply lost. Report a failure, so that the
@@ -130,7 +132,7 @@ func (r *run) bind(a *attempt, msg jetstream.Msg, wait time.Duration, deadline t
 	case err != nil: // shutting down; let another executor take the order
 		msg.Nak()
 		return false
-	case v.Verdict != entropy.ReportAccepted:
+	case v.Verdict != actions.ReportAccepted:
 		a.log.Info("the order is not ours", slog.String("verdict", v.Verdict), slog.String("why", v.Message))
 		r.ack(a, msg)
 		return false
@@ -226,7 +228,7 @@ func (r *run) reportStart(a *attempt) (answered <-chan struct{}, enough context.
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if _, err := r.report(ctx, r.envelope(entropy.ActionStartedType, a.rec, entropy.ActionReport{})); err != nil {
+		if _, err := r.report(ctx, r.envelope(actions.ActionStartedType, a.rec, actions.ActionReport{})); err != nil {
 			a.log.Debug("that the attempt started was not answered", slog.Any("error", err))
 		}
 	}()
@@ -283,7 +285,7 @@ func (r *run) heartbeat(ctx context.Context, ended <-chan struct{}, a *attempt, 
 		case <-tick.C:
 		}
 		last = time.Now()
-		if err := r.publishProgress(r.envelope(entropy.ActionProgressType, a.rec, t.progressReport())); err != nil {
+		if err := r.publishProgress(r.envelope(actions.ActionProgressType, a.rec, t.progressReport())); err != nil {
 			a.log.Debug("progress could not be told", slog.Any("error", err))
 		}
 	}
@@ -308,7 +310,7 @@ func (r *run) outcome(ctx context.Context, a *attempt, rec *record, result any, 
 		if failure != nil {
 			return r.failed(rec, FailureOf(failure), took)
 		}
-		return r.envelope(entropy.ActionSucceededType, rec, entropy.ActionReport{Result: b, DurationMS: took.Milliseconds()})
+		return r.envelope(actions.ActionSucceededType, rec, actions.ActionReport{Result: b, DurationMS: took.Milliseconds()})
 	}
 	f := FailureOf(err)
 	if b, failure := encode(result); failure == nil { // keep a partial result
@@ -316,7 +318,7 @@ func (r *run) outcome(ctx context.Context, a *attempt, rec *record, result any, 
 	}
 	switch cause := context.Cause(ctx); {
 	case errors.Is(cause, errCanceled):
-		return r.envelope(entropy.ActionCanceledType, rec, entropy.ActionReport{Message: human.Cut(err.Error(), entropy.MaxMessage), DurationMS: took.Milliseconds()})
+		return r.envelope(actions.ActionCanceledType, rec, actions.ActionReport{Message: human.Cut(err.Error(), jobs.MaxMessage), DurationMS: took.Milliseconds()})
 	case errors.Is(cause, errTimeout) && !f.Final:
 		f.Err, f.Kind = fmt.Errorf("%w: %w", errTimeout, err), KindTimeout
 	case errors.Is(cause, errStopped) && errors.Is(err, context.Canceled):
@@ -326,7 +328,7 @@ func (r *run) outcome(ctx context.Context, a *attempt, rec *record, result any, 
 }
 
 // maxResult limits the size of a handler's result, in bytes. It leaves 16 KiB for the rest of the report.
-const maxResult = entropy.MaxActionSize - 16<<10
+const maxResult = actions.MaxActionSize - 16<<10
 
 func encode(result any) (json.RawMessage, error) {
 	if result == nil {

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/executortest"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
@@ -143,8 +144,8 @@ func TestKilledBeforeTheVerdict(t *testing.T) {
 	deaf.Store(true)
 	conf := one("ops-1", "effect")
 	conf.AckWait = time.Second // the server may redeliver the order to the dead process, so retry soon
-	conf.Verdict = func(ev *entropy.Event, _ entropy.ActionVerdict) []time.Duration {
-		if ev.Type == entropy.ActionSucceededType {
+	conf.Verdict = func(ev *entropy.Event, _ actions.ActionVerdict) []time.Duration {
+		if ev.Type == actions.ActionSucceededType {
 			select {
 			case reported <- ev.ID:
 			default:
@@ -189,7 +190,7 @@ func TestKilledInTheHandler(t *testing.T) {
 	o.HeartbeatMS = 60
 	id := c.Issue(o, 2)
 	c.Until(id, "in its handler", func(a executortest.Action) bool {
-		return slices.ContainsFunc(a.Attempts[0].Progress, func(r entropy.ActionReport) bool { return r.Message != "" })
+		return slices.ContainsFunc(a.Attempts[0].Progress, func(r actions.ActionReport) bool { return r.Message != "" })
 	})
 	p.kill()
 	p.start()
@@ -211,12 +212,12 @@ func TestChaos(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	draw := func(n int) int { mu.Lock(); defer mu.Unlock(); return rng.IntN(n) }
 
-	const executors, actions = 3, 120
+	const executors, actionCount = 3, 120
 	conf := executortest.Config{Executors: map[string][]string{}, StartWithin: 2 * time.Second, AckWait: time.Second}
 	for i := range executors {
 		conf.Executors[fmt.Sprintf("ops-%d", i)] = []string{"effect"}
 	}
-	conf.Verdict = func(*entropy.Event, entropy.ActionVerdict) []time.Duration {
+	conf.Verdict = func(*entropy.Event, actions.ActionVerdict) []time.Duration {
 		switch draw(10) {
 		case 0, 1, 2:
 			return nil
@@ -234,7 +235,7 @@ func TestChaos(t *testing.T) {
 		ps = append(ps, spawn(t, c, fmt.Sprintf("ops-%d", i), effects))
 	}
 	var ids []entropy.ActionID
-	for range actions {
+	for range actionCount {
 		ids = append(ids, c.Issue(order("effect", fmt.Sprintf(`{"ms":%d}`, draw(20))), 100))
 	}
 	kills := 0
@@ -265,5 +266,5 @@ func TestChaos(t *testing.T) {
 			t.Errorf("%s is %s and ended %d times", id, a.State, a.Ends)
 		}
 	}
-	t.Logf("%d actions, %d attempts, %d effects, %d kills", actions, attempts, len(seen), kills)
+	t.Logf("%d actions, %d attempts, %d effects, %d kills", actionCount, attempts, len(seen), kills)
 }

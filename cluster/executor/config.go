@@ -10,7 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // Config configures an [Executor]. Name and one of URL and Conn are required.
@@ -62,7 +62,7 @@ func (c Config) withDefaults() Config {
 // validate lists every problem.
 func (c Config) validate() error {
 	var errs []error
-	if err := entropy.ValidateCommand(c.Name); err != nil {
+	if err := actions.ValidateCommand(c.Name); err != nil {
 		errs = append(errs, fmt.Errorf("executor name %q must be 1 to 64 letters, digits, '_' or '-'", c.Name))
 	}
 	if (c.URL == "") == (c.Conn == nil) {

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // Handler carries out one attempt. It must return promptly once ctx is done, which happens when the attempt times out,
@@ -100,7 +101,7 @@ func (e *Executor) Handle(command string, fn Handler, opts ...Option) {
 	for _, o := range opts {
 		o(h)
 	}
-	switch err := entropy.ValidateCommand(command); {
+	switch err := actions.ValidateCommand(command); {
 	case err != nil:
 		e.wrong = append(e.wrong, err)
 	case h.wrong != nil:
@@ -130,7 +131,7 @@ type run struct {
 	delivering sync.WaitGroup          // unacknowledged results
 
 	mu       sync.Mutex
-	attempts map[entropy.AttemptID]*attempt
+	attempts map[actions.AttemptID]*attempt
 }
 
 // Run processes orders until ctx is done. It then waits up to Grace for running handlers, cancels the remaining ones
@@ -154,7 +155,7 @@ func (e *Executor) Run(ctx context.Context) error {
 		return err
 	}
 	defer l.close()
-	r := &run{link: l, spool: sp, slots: newSlots(e.conf.Slots), attempts: map[entropy.AttemptID]*attempt{},
+	r := &run{link: l, spool: sp, slots: newSlots(e.conf.Slots), attempts: map[actions.AttemptID]*attempt{},
 		log: e.conf.Logger.With(slog.String("executor", e.conf.Name))}
 	r.work, r.stop = context.WithCancelCause(context.WithoutCancel(ctx))
 	defer r.stop(errStopped)
@@ -215,7 +216,7 @@ func waitFor(g *sync.WaitGroup, limit time.Duration) bool {
 
 // verdict handles the control plane's reply to a report. Any verdict may cancel the attempt.
 func (r *run) verdict(msg *nats.Msg) {
-	var v entropy.ActionVerdict
+	var v actions.ActionVerdict
 	if err := json.Unmarshal(msg.Data, &v); err != nil {
 		r.log.Warn("a verdict could not be read", slog.Any("error", err))
 		return
@@ -230,7 +231,7 @@ func (r *run) verdict(msg *nats.Msg) {
 	switch {
 	case v.Cancel:
 		a.end(errCanceled)
-	case v.Verdict == entropy.ReportSuperseded:
+	case v.Verdict == actions.ReportSuperseded:
 		a.end(errSuperseded)
 	}
 }
@@ -265,7 +266,7 @@ func (r *run) deliver(rec *record) {
 		if err != nil {
 			return // the result stays in the spool
 		}
-		if v.Verdict != entropy.ReportAccepted {
+		if v.Verdict != actions.ReportAccepted {
 			r.log.Info("a result was not taken", slog.String("attempt", string(rec.Order.AttemptID)),
 				slog.String("type", rec.Result.Type), slog.String("verdict", v.Verdict), slog.String("why", v.Message))
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/executortest"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
@@ -50,8 +51,8 @@ func one(name string, commands ...string) executortest.Config {
 	return executortest.Config{Executors: map[string][]string{name: commands}}
 }
 
-func order(command, args string) entropy.ActionOrder {
-	return entropy.ActionOrder{Command: command, Args: []byte(args)}
+func order(command, args string) actions.ActionOrder {
+	return actions.ActionOrder{Command: command, Args: []byte(args)}
 }
 
 // proves A-3: an executor reports that it has accepted and started an action, then its progress and its result, all
@@ -103,14 +104,14 @@ func TestErrors(t *testing.T) {
 		case `"bad"`:
 			return func() {}, nil
 		case `"large"`:
-			return strings.Repeat("x", entropy.MaxActionSize), nil
+			return strings.Repeat("x", actions.MaxActionSize), nil
 		case `"args"`:
 			return nil, task.Args(&struct{ Known int }{})
 		}
 		return nil, fails[string(task.Order.Args)]
 	})
 	start(t, e)
-	for args, want := range map[string]entropy.ActionReport{
+	for args, want := range map[string]actions.ActionReport{
 		`"plain"`:     {Error: "boom", Kind: "error"},
 		`"retryable"`: {Error: "busy", Kind: "error", RetryAfter: 1500},
 		`"final"`:     {Error: "gone", Kind: "not_found", Final: true},
@@ -128,7 +129,7 @@ func TestErrors(t *testing.T) {
 		}
 	}
 	// A retryable failure leads to another attempt.
-	if a := c.Done(c.Issue(order("fail", `"plain"`), 3)); len(a.Attempts) != 3 || a.State != entropy.ActionFailed {
+	if a := c.Done(c.Issue(order("fail", `"plain"`), 3)); len(a.Attempts) != 3 || a.State != actions.ActionFailed {
 		t.Errorf("%d attempts, %s", len(a.Attempts), a.State)
 	}
 }
@@ -155,7 +156,7 @@ func TestCancel(t *testing.T) {
 			} else {
 				c.Cancel(id)
 			}
-			if a := c.Done(id); a.State != entropy.ActionCanceled || len(a.Attempts) != 1 {
+			if a := c.Done(id); a.State != actions.ActionCanceled || len(a.Attempts) != 1 {
 				t.Errorf("%s after %d attempts", a.State, len(a.Attempts))
 			}
 		})
@@ -212,8 +213,8 @@ func TestTimeout(t *testing.T) {
 func TestTTL(t *testing.T) {
 	t.Parallel()
 	conf := one("ops-1", "noop")
-	conf.Verdict = func(ev *entropy.Event, _ entropy.ActionVerdict) []time.Duration {
-		if ev.Type == entropy.ActionAcceptedType {
+	conf.Verdict = func(ev *entropy.Event, _ actions.ActionVerdict) []time.Duration {
+		if ev.Type == actions.ActionAcceptedType {
 			return nil
 		}
 		return executortest.Once()
@@ -425,7 +426,7 @@ func TestCanceledBeforeItBegan(t *testing.T) {
 		return nil, nil
 	})
 	start(t, e)
-	if a := c.Done(id); a.State != entropy.ActionCanceled {
+	if a := c.Done(id); a.State != actions.ActionCanceled {
 		t.Errorf("%s", a.State)
 	}
 }

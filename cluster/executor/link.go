@@ -18,6 +18,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -35,7 +36,7 @@ type link struct {
 
 	mu      sync.Mutex
 	again   chan struct{} // closed when the connection is back
-	waiting map[string]chan entropy.ActionVerdict
+	waiting map[string]chan actions.ActionVerdict
 }
 
 const publishTimeout = 5 * time.Second
@@ -43,7 +44,7 @@ const publishTimeout = 5 * time.Second
 // dial connects to NATS. If the server is down, it returns anyway and the client retries in the background.
 func dial(conf Config) (*link, error) {
 	l := &link{conf: conf, nc: conf.Conn, boot: entropy.NewID(), failed: make(chan error, 1),
-		again: make(chan struct{}), waiting: map[string]chan entropy.ActionVerdict{}}
+		again: make(chan struct{}), waiting: map[string]chan actions.ActionVerdict{}}
 	if l.nc == nil {
 		opts, err := l.options()
 		if err != nil {
@@ -182,7 +183,7 @@ func (l *link) publish(ctx context.Context, ev *entropy.Event, data []byte) erro
 
 func (l *link) subject(typ string) string {
 	switch typ {
-	case entropy.ActionSucceededType, entropy.ActionFailedType, entropy.ActionCanceledType:
+	case actions.ActionSucceededType, actions.ActionFailedType, actions.ActionCanceledType:
 		return "actions.result." + l.conf.Name
 	}
 	return "actions.progress." + l.conf.Name
@@ -199,12 +200,12 @@ func (l *link) publishProgress(ev *entropy.Event) error {
 
 // report sends ev until the control plane replies or ctx is done. It resends with exponential backoff from Resend to
 // ResendMax, and immediately after a reconnect.
-func (l *link) report(ctx context.Context, ev *entropy.Event) (entropy.ActionVerdict, error) {
+func (l *link) report(ctx context.Context, ev *entropy.Event) (actions.ActionVerdict, error) {
 	data, err := json.Marshal(ev)
 	if err != nil {
-		return entropy.ActionVerdict{}, err
+		return actions.ActionVerdict{}, err
 	}
-	answer := make(chan entropy.ActionVerdict, 1)
+	answer := make(chan actions.ActionVerdict, 1)
 	l.mu.Lock()
 	l.waiting[ev.ID] = answer
 	l.mu.Unlock()
@@ -225,7 +226,7 @@ func (l *link) report(ctx context.Context, ev *entropy.Event) (entropy.ActionVer
 			return v, nil
 		case <-ctx.Done():
 			t.Stop()
-			return entropy.ActionVerdict{}, context.Cause(ctx)
+			return actions.ActionVerdict{}, context.Cause(ctx)
 		case <-back:
 		case <-t.C:
 		}
@@ -234,7 +235,7 @@ func (l *link) report(ctx context.Context, ev *entropy.Event) (entropy.ActionVer
 }
 
 // dispatchVerdict passes the control plane's reply to the [link.report] call that is waiting for it.
-func (l *link) dispatchVerdict(v entropy.ActionVerdict) {
+func (l *link) dispatchVerdict(v actions.ActionVerdict) {
 	l.mu.Lock()
 	answer := l.waiting[v.Report]
 	l.mu.Unlock()

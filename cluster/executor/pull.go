@@ -11,6 +11,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -126,13 +128,13 @@ func decode(data []byte, command string) (*record, error) {
 	case o.RemainingMS < 0 || o.TimeoutMS < 0 || o.HeartbeatMS < 0:
 		return nil, errors.New("it has negative times")
 	}
-	most := entropy.MaxTTL.Milliseconds() // cap the values, so that they cannot overflow a time.Duration
+	most := actions.MaxTTL.Milliseconds() // cap the values, so that they cannot overflow a time.Duration
 	r.Order.RemainingMS, r.Order.TimeoutMS = min(r.Order.RemainingMS, most), min(r.Order.TimeoutMS, most)
 	return r, nil
 }
 
 // envelope wraps a report in an event of the given type.
-func (r *run) envelope(typ string, rec *record, rep entropy.ActionReport) *entropy.Event {
+func (r *run) envelope(typ string, rec *record, rep actions.ActionReport) *entropy.Event {
 	rep.ActionID, rep.AttemptID, rep.Executor = rec.Order.ActionID, rec.Order.AttemptID, r.conf.Name
 	attrs, err := json.Marshal(rep)
 	if err != nil {
@@ -146,7 +148,7 @@ func (r *run) envelope(typ string, rec *record, rep entropy.ActionReport) *entro
 
 // failed builds the event that reports a failed attempt.
 func (r *run) failed(rec *record, f Failure, took time.Duration) *entropy.Event {
-	return r.envelope(entropy.ActionFailedType, rec, entropy.ActionReport{
-		Error: human.Cut(f.Error(), entropy.MaxMessage), Kind: human.Cut(f.Kind, maxKind), Final: f.Final, Result: f.result,
-		RetryAfter: min(max(f.After, 0), entropy.MaxTTL).Milliseconds(), DurationMS: took.Milliseconds()})
+	return r.envelope(actions.ActionFailedType, rec, actions.ActionReport{
+		Error: human.Cut(f.Error(), jobs.MaxMessage), Kind: human.Cut(f.Kind, maxKind), Final: f.Final, Result: f.result,
+		RetryAfter: min(max(f.After, 0), actions.MaxTTL).Milliseconds(), DurationMS: took.Milliseconds()})
 }

@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // resume reruns a repeatable handler for an attempt that an earlier process started.
@@ -64,10 +64,10 @@ func Ended(ctx context.Context) bool {
 
 // announce tells the control plane what the commands do and which arguments they have.
 func (r *run) announce(ctx context.Context, handlers map[string]*handler) {
-	var said entropy.Announcement
+	var said actions.Announcement
 	for _, h := range handlers {
 		if h.description != "" || h.arguments != nil {
-			said.Commands = append(said.Commands, entropy.CommandInfo{Name: h.command, Description: h.description, Args: h.arguments, DryRun: h.dryRun})
+			said.Commands = append(said.Commands, actions.CommandInfo{Name: h.command, Description: h.description, Args: h.arguments, DryRun: h.dryRun})
 		}
 	}
 	if len(said.Commands) == 0 {
@@ -80,7 +80,7 @@ func (r *run) announce(ctx context.Context, handlers map[string]*handler) {
 	}
 	switch v, err := r.report(ctx, e); {
 	case err != nil: // the executor is stopping
-	case v.Verdict != entropy.ReportAccepted:
+	case v.Verdict != actions.ReportAccepted:
 		r.log.Warn("cannot announce the command descriptions", slog.String("why", v.Message))
 	}
 }

@@ -10,13 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/internal/files/filelock"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // record is the spool's entry for a started attempt.
 type record struct {
-	Order  entropy.ActionOrder `json:"order"`
+	Order  actions.ActionOrder `json:"order"`
 	Event  entropy.Event       `json:"event"`            // the order's envelope, without its attrs
 	Result *entropy.Event      `json:"result,omitempty"` // the final report; nil if the attempt has not ended
 }
@@ -33,7 +34,7 @@ type spool struct {
 	ahead     int   // number of zero bytes to preallocate when the file runs out of space
 
 	mu      sync.Mutex
-	records map[entropy.AttemptID]*kept
+	records map[actions.AttemptID]*kept
 	live    int64  // bytes of the file that belong to current records
 	next    *group // the batch for the next flush
 
@@ -75,7 +76,7 @@ const preallocSize = 256 << 10
 func openSpool(dir string) (*spool, error) { return openSpoolWith(dir, preallocSize, system.SyncData) }
 
 func openSpoolWith(dir string, ahead int, sync func(*os.File) error) (*spool, error) {
-	s := &spool{dir: dir, compactAt: compactAt, ahead: ahead, records: map[entropy.AttemptID]*kept{}, next: new(group),
+	s := &spool{dir: dir, compactAt: compactAt, ahead: ahead, records: map[actions.AttemptID]*kept{}, next: new(group),
 		sync: sync}
 	if dir == "" {
 		return s, nil
@@ -123,7 +124,7 @@ func (s *spool) all() []*record {
 	return rs
 }
 
-func (s *spool) has(id entropy.AttemptID) bool {
+func (s *spool) has(id actions.AttemptID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.records[id] != nil
@@ -153,7 +154,7 @@ func (s *spool) remember(r *record, n int64, added bool) {
 }
 
 // drop forgets an attempt. The caller holds mu.
-func (s *spool) drop(id entropy.AttemptID) {
+func (s *spool) drop(id actions.AttemptID) {
 	if k := s.records[id]; k != nil {
 		s.live -= k.bytes
 		delete(s.records, id)
@@ -162,7 +163,7 @@ func (s *spool) drop(id entropy.AttemptID) {
 
 // forget removes an attempt whose result was acknowledged. The removal is not synced. If a crash undoes it, the result
 // is reported again and the control plane ignores the duplicate.
-func (s *spool) forget(id entropy.AttemptID) error {
+func (s *spool) forget(id actions.AttemptID) error {
 	if !s.has(id) {
 		return nil
 	}

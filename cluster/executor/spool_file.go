@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // The file has one line per change: a CRC-32C in eight hex digits, a space, and single-line JSON. Corruption therefore
@@ -31,12 +32,12 @@ type line struct {
 	Format int               `json:"format,omitempty"` // the file format's version; set only in the first line
 	Put    *record           `json:"put,omitempty"`
 	End    *ending           `json:"end,omitempty"`
-	Forget entropy.AttemptID `json:"forget,omitempty"`
+	Forget actions.AttemptID `json:"forget,omitempty"`
 }
 
 // ending records the result of an attempt that is already in the spool.
 type ending struct {
-	Attempt entropy.AttemptID `json:"attempt"`
+	Attempt actions.AttemptID `json:"attempt"`
 	Result  *entropy.Event    `json:"result"`
 }
 
@@ -132,7 +133,7 @@ func (s *spool) replayLine(l *line, n int64) {
 		r.Result = l.End.Result
 		s.remember(&r, n, true)
 	case l.End != nil && l.End.Result != nil: // the Put line was corrupt, but the result alone is enough
-		s.remember(&record{Order: entropy.ActionOrder{AttemptID: l.End.Attempt}, Result: l.End.Result}, n, false)
+		s.remember(&record{Order: actions.ActionOrder{AttemptID: l.End.Attempt}, Result: l.End.Result}, n, false)
 	case l.Forget != "":
 		s.drop(l.Forget)
 	}

@@ -16,17 +16,18 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 )
 
 func recordOf(id string) *record {
-	return &record{Order: entropy.ActionOrder{ActionID: "a", AttemptID: entropy.AttemptID(id), Command: "c", Args: json.RawMessage(`{"x":"\n"}`)}}
+	return &record{Order: actions.ActionOrder{ActionID: "a", AttemptID: actions.AttemptID(id), Command: "c", Args: json.RawMessage(`{"x":"\n"}`)}}
 }
 
 func resultOf(id string) *record {
 	r := recordOf(id)
-	r.Result = &entropy.Event{ID: "r-" + id, Type: entropy.ActionSucceededType, Attrs: json.RawMessage(`{"action_id":"a"}`)}
+	r.Result = &entropy.Event{ID: "r-" + id, Type: actions.ActionSucceededType, Attrs: json.RawMessage(`{"action_id":"a"}`)}
 	return r
 }
 
@@ -299,7 +300,7 @@ func TestSpoolFlushesTogether(t *testing.T) {
 					t.Errorf("%s is not in the file, %v", id, err)
 				}
 				if k%2 == 0 {
-					if err := s.forget(entropy.AttemptID(id)); err != nil {
+					if err := s.forget(actions.AttemptID(id)); err != nil {
 						t.Error(err)
 					}
 				}
@@ -355,7 +356,7 @@ func TestSpoolCompacts(t *testing.T) {
 	for i := range 2000 {
 		id := fmt.Sprint(i)
 		mustPut(t, s, recordOf(id), resultOf(id))
-		if err := s.forget(entropy.AttemptID(id)); err != nil {
+		if err := s.forget(actions.AttemptID(id)); err != nil {
 			t.Fatal(err)
 		}
 		if s.size > 2*s.compactAt {

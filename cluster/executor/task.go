@@ -13,13 +13,15 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Task is one attempt, as its handler sees it.
 type Task struct {
-	Order entropy.ActionOrder // the command, its arguments and its limits
+	Order actions.ActionOrder // the command, its arguments and its limits
 	Event entropy.Event       // the envelope that it came in: entity, tags, correlation
 	Log   *slog.Logger        // annotated with the action and the attempt
 
@@ -67,7 +69,7 @@ func (t *Task) Progress(percent float64, message string) {
 	}
 	p := min(max(percent, 0), 100)
 	t.mu.Lock()
-	t.percent, t.message = &p, human.Cut(message, entropy.MaxMessage)
+	t.percent, t.message = &p, human.Cut(message, jobs.MaxMessage)
 	t.mu.Unlock()
 	t.notify()
 }
@@ -87,7 +89,7 @@ func (o taskOutput) Write(p []byte) (int, error) {
 	o.t.mu.Lock()
 	o.t.written += int64(len(p))
 	o.t.output = append(o.t.output, p...)
-	if over := len(o.t.output) - entropy.MaxActionOutput; over > 0 {
+	if over := len(o.t.output) - actions.MaxActionOutput; over > 0 {
 		o.t.output = append(o.t.output[:0], o.t.output[over:]...)
 	}
 	o.t.mu.Unlock()
@@ -97,7 +99,7 @@ func (o taskOutput) Write(p []byte) (int, error) {
 
 // progressReport builds a progress report and consumes the pending output. It holds back an incomplete UTF-8 sequence until the
 // rest is written.
-func (t *Task) progressReport() entropy.ActionReport {
+func (t *Task) progressReport() actions.ActionReport {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	whole := len(t.output)
@@ -109,7 +111,7 @@ func (t *Task) progressReport() entropy.ActionReport {
 			break
 		}
 	}
-	r := entropy.ActionReport{Percent: t.percent, Message: t.message, Output: string(t.output[:whole])}
+	r := actions.ActionReport{Percent: t.percent, Message: t.message, Output: string(t.output[:whole])}
 	t.output = append(t.output[:0], t.output[whole:]...)
 	if r.Output != "" {
 		r.Written = t.written - int64(len(t.output))
@@ -128,7 +130,7 @@ func (r *run) lastOutput(ctx context.Context, a *attempt, t *Task) {
 	}
 	ctx, done := context.WithTimeout(context.WithoutCancel(ctx), max(2*r.conf.Resend, time.Second))
 	defer done()
-	if _, err := r.report(ctx, r.envelope(entropy.ActionProgressType, a.rec, t.progressReport())); err != nil {
+	if _, err := r.report(ctx, r.envelope(actions.ActionProgressType, a.rec, t.progressReport())); err != nil {
 		a.log.Debug("the end of the output could not be told", slog.Any("error", err))
 	}
 }

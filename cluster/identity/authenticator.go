@@ -14,6 +14,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -21,7 +24,7 @@ import (
 type Config struct {
 	// Now is the clock for token expiry; nil means time.Now.
 	Now func() time.Time
-	// ClusterID and CAPin must match the corresponding fields of a presented [entropy.Ticket], if it has them. This
+	// ClusterID and CAPin must match the corresponding fields of a presented [auth.Ticket], if it has them. This
 	// rejects a damaged ticket or one from another cluster, even if its secret is valid. "" accepts any value.
 	ClusterID, CAPin string
 	// KnownPin, if set, is used instead of CAPin to check the CA fingerprint in a ticket. It can accept earlier CAs, so
@@ -44,13 +47,13 @@ type Authenticator struct {
 	codes      codes
 	unknown    unknownWorkers
 
-	run       string    // a public key that identifies this process in request signatures; see [entropy.Run]
+	run       string    // a public key that identifies this process in request signatures; see [auth.Run]
 	began     time.Time // start time of this run
 	replays   replayCache
-	runSecret *ecdh.PrivateKey // private key for the public key in the "run" field; see [entropy.RunKey]
+	runSecret *ecdh.PrivateKey // private key for the public key in the "run" field; see [auth.RunKey]
 
 	mu     sync.RWMutex
-	tokens map[string]entropy.Token    // by id
+	tokens map[string]auth.Token       // by id
 	keys   map[entropy.WorkerID]string // the hash of each worker's key
 	ended  map[entropy.WorkerID]string // hash of a key that was revoked, by worker
 	bound  map[entropy.WorkerID]boundKey
@@ -71,13 +74,13 @@ func NewAuthenticator(conf Config) *Authenticator {
 	}
 	return &Authenticator{now: conf.Now, conf: conf, sessionKey: conf.SessionKey,
 		run: hex.EncodeToString(secret.PublicKey().Bytes()), runSecret: secret, began: conf.Now(), replays: replayCache{max: maxSignatures},
-		tokens: map[string]entropy.Token{}, keys: map[entropy.WorkerID]string{},
+		tokens: map[string]auth.Token{}, keys: map[entropy.WorkerID]string{},
 		ended: map[entropy.WorkerID]string{}, bound: map[entropy.WorkerID]boundKey{}, guards: map[*guard]struct{}{}}
 }
 
 // Set replaces all tokens, and cancels the open requests of removed or revoked ones; see [Authenticator.Guard].
-func (a *Authenticator) Set(tokens []entropy.Token) {
-	m := make(map[string]entropy.Token, len(tokens))
+func (a *Authenticator) Set(tokens []auth.Token) {
+	m := make(map[string]auth.Token, len(tokens))
 	for _, t := range tokens {
 		m[t.ID] = t
 	}
@@ -89,7 +92,7 @@ func (a *Authenticator) Set(tokens []entropy.Token) {
 
 // Add adds a token, or replaces the one with the same ID. A revocation applies from the next request, and cancels the
 // token's open requests.
-func (a *Authenticator) Add(t entropy.Token) {
+func (a *Authenticator) Add(t auth.Token) {
 	a.mu.Lock()
 	_, known := a.tokens[t.ID]
 	a.tokens[t.ID] = t
@@ -133,20 +136,20 @@ var errUnauthorized = entropy.Errorf(entropy.CodeUnauthorized, "a valid credenti
 var errChanged = entropy.Errorf(entropy.CodeUnauthorized, "your permissions have changed").WithHint("try again")
 
 // Authenticate identifies the caller from the Authorization header or, if that is absent, from the session cookie.
-// With a join token, it also reads [entropy.HeaderWorkerKey]. Nothing else in the request determines the identity.
+// With a join token, it also reads [service.HeaderWorkerKey]. Nothing else in the request determines the identity.
 // Failures return the same [entropy.CodeUnauthorized] error, except that the holder of a formerly valid token is told
 // why it no longer works.
 //
 // For a join token with a worker's key, the principal is {join, the worker's name, the key's hash}. Without a key, it
 // is {join, the token's ID, ""}.
-func (a *Authenticator) Authenticate(r *http.Request) (entropy.Principal, error) {
+func (a *Authenticator) Authenticate(r *http.Request) (core.Principal, error) {
 	p, _, err := a.Identify(r)
 	return p, err
 }
 
 // Identify is like Authenticate, but also returns the credential's expiry time; zero means never. It accepts a signed
 // request only once, and wraps r.Body to return an error instead of EOF if the body does not match the signature.
-func (a *Authenticator) Identify(r *http.Request) (entropy.Principal, time.Time, error) {
+func (a *Authenticator) Identify(r *http.Request) (core.Principal, time.Time, error) {
 	p, expires, err := a.identify(r, false)
 	if err != nil {
 		a.noteUnknown(r)
@@ -155,7 +158,7 @@ func (a *Authenticator) Identify(r *http.Request) (entropy.Principal, time.Time,
 }
 
 // identify implements Identify. The "known" argument means that the request was already accepted and is being rechecked.
-func (a *Authenticator) identify(r *http.Request, known bool) (entropy.Principal, time.Time, error) {
+func (a *Authenticator) identify(r *http.Request, known bool) (core.Principal, time.Time, error) {
 	if len(r.Header["Authorization"]) == 0 {
 		if t, until, ok := a.session(r); ok {
 			return holder(t), until, nil
@@ -163,34 +166,34 @@ func (a *Authenticator) identify(r *http.Request, known bool) (entropy.Principal
 	}
 	c, ok := bearer(r)
 	if !ok || !a.matchesCluster(c) {
-		return entropy.Principal{}, time.Time{}, errUnauthorized
+		return core.Principal{}, time.Time{}, errUnauthorized
 	}
-	if c.Role == entropy.RoleJob {
+	if c.Role == core.RoleJob {
 		p, err := a.jobOf(c)
 		return p, time.Time{}, err
 	}
-	if c.Role == entropy.RoleWorker {
+	if c.Role == core.RoleWorker {
 		err := a.validKey(c)
 		if err == nil {
 			err = a.checkSignature(r, c, known)
 		}
 		if err != nil {
-			return entropy.Principal{}, time.Time{}, err
+			return core.Principal{}, time.Time{}, err
 		}
-		return entropy.Principal{Role: c.Role, Name: c.ID, KeyHash: c.Hash}, time.Time{}, nil
+		return core.Principal{Role: c.Role, Name: c.ID, KeyHash: c.Hash}, time.Time{}, nil
 	}
 	t, expires, err := a.validToken(c)
 	if err != nil {
-		return entropy.Principal{}, time.Time{}, err
+		return core.Principal{}, time.Time{}, err
 	}
 	p := holder(t)
-	if keys := r.Header[entropy.HeaderWorkerKey]; c.Role == entropy.RoleJoin && len(keys) > 0 {
+	if keys := r.Header[service.HeaderWorkerKey]; c.Role == core.RoleJoin && len(keys) > 0 {
 		key, err := Parse(keys[0])
-		if err != nil || len(keys) > 1 || key.Role != entropy.RoleWorker {
-			return entropy.Principal{}, time.Time{}, errUnauthorized
+		if err != nil || len(keys) > 1 || key.Role != core.RoleWorker {
+			return core.Principal{}, time.Time{}, errUnauthorized
 		}
 		if err := a.checkSignature(r, key, known); err != nil {
-			return entropy.Principal{}, time.Time{}, err
+			return core.Principal{}, time.Time{}, err
 		}
 		p.Name, p.KeyHash = key.ID, key.Hash
 	}
@@ -198,28 +201,28 @@ func (a *Authenticator) identify(r *http.Request, known bool) (entropy.Principal
 }
 
 // holder returns a token's principal. A user is identified by name, and any other holder by the token's ID.
-func holder(t entropy.Token) entropy.Principal {
-	if t.Role == entropy.RolePerson {
-		return entropy.Principal{Role: t.Role, Name: t.Name, Level: t.Level, Tenant: t.Tenant, Token: t.ID, Since: t.Since}
+func holder(t auth.Token) core.Principal {
+	if t.Role == core.RolePerson {
+		return core.Principal{Role: t.Role, Name: t.Name, Level: t.Level, Tenant: t.Tenant, Token: t.ID, Since: t.Since}
 	}
-	return entropy.Principal{Role: t.Role, Name: t.ID}
+	return core.Principal{Role: t.Role, Name: t.ID}
 }
 
 // User returns the current role and tenant of a recorded principal such as "person:alice", or the zero value if the
 // principal is not a user. It reports false for an unknown or removed user, and for a revoked shared token. An
 // expired token does not count as revoked.
-func (a *Authenticator) User(principal string) (entropy.Principal, bool) {
+func (a *Authenticator) User(principal string) (core.Principal, bool) {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
 	name, person := rights.User(principal)
 	if !person {
 		role, id, _ := strings.Cut(principal, ":")
 		t := a.tokens[id]
-		return entropy.Principal{}, !t.Revoked || string(t.Role) != role
+		return core.Principal{}, !t.Revoked || string(t.Role) != role
 	}
-	var newest entropy.Token
+	var newest auth.Token
 	for _, t := range a.tokens {
-		if t.Role == entropy.RolePerson && t.Name == name && !t.CreatedAt.Before(newest.CreatedAt) {
+		if t.Role == core.RolePerson && t.Name == name && !t.CreatedAt.Before(newest.CreatedAt) {
 			newest = t
 		}
 	}
@@ -233,7 +236,7 @@ func (a *Authenticator) UsersAdded(name string) []time.Time {
 	defer a.mu.RUnlock()
 	added := map[int64]time.Time{} // by Token.Since, which all tokens of a user share
 	for _, t := range a.tokens {
-		if t.Role != entropy.RolePerson || t.Name != name {
+		if t.Role != core.RolePerson || t.Name != name {
 			continue
 		}
 		if first, ok := added[t.Since.UnixMilli()]; !ok || t.CreatedAt.Before(first) {
@@ -292,14 +295,14 @@ func (a *Authenticator) validKey(c Credential) error {
 
 // validToken verifies a token, using only the control plane's clock for expiry. It does not check a join token's use
 // limit, because workers that already used the token may present it again.
-func (a *Authenticator) validToken(c Credential) (t entropy.Token, expires time.Time, err error) {
+func (a *Authenticator) validToken(c Credential) (t auth.Token, expires time.Time, err error) {
 	a.mu.RLock()
 	t, known := a.tokens[c.ID]
 	a.mu.RUnlock()
 	if !known {
 		t.Hash = dummyHash
 	}
-	former := entropy.FormerSecret{Hash: dummyHash}
+	former := auth.FormerSecret{Hash: dummyHash}
 	if t.Former != nil {
 		former = *t.Former
 	}
@@ -330,8 +333,8 @@ func (a *Authenticator) validToken(c Credential) (t entropy.Token, expires time.
 
 // Replacement returns the command that creates a token with the same rights as t. If t has a name, the command works
 // only after t is revoked or has expired.
-func Replacement(t *entropy.Token) string {
-	if t.Role == entropy.RolePerson {
+func Replacement(t *auth.Token) string {
+	if t.Role == core.RolePerson {
 		return "entropy user add " + t.Name + " --role " + string(t.Level) + " --tenant " + t.Tenant
 	}
 	command := "entropy token create --role " + string(t.Role)
@@ -349,7 +352,7 @@ func Replacement(t *entropy.Token) string {
 // TokenID returns the ID of the token in a request, or "" if there is none or the credential is a worker's key. It does
 // not verify the token.
 func (a *Authenticator) TokenID(r *http.Request) string {
-	if c, ok := bearer(r); ok && c.Role != entropy.RoleWorker {
+	if c, ok := bearer(r); ok && c.Role != core.RoleWorker {
 		return c.ID
 	}
 	return ""
@@ -363,7 +366,7 @@ type guard struct {
 	cancel  context.CancelCauseFunc
 
 	mu    sync.Mutex
-	who   entropy.Principal // the caller, as of the start of the request
+	who   core.Principal // the caller, as of the start of the request
 	ended bool
 	timer *time.Timer // fires when the credential expires; nil if it never does
 }
@@ -381,7 +384,7 @@ func (g *guard) check(a *Authenticator) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.who == (entropy.Principal{}) {
+	if g.who == (core.Principal{}) {
 		g.who = who
 	}
 	if g.who != who {
@@ -412,7 +415,7 @@ func (a *Authenticator) Guard(ctx context.Context, r *http.Request) (guarded con
 	ctx, cancel := context.WithCancelCause(ctx)
 	g := &guard{request: r, cancel: cancel}
 	g.job, _ = ctx.Value(jobKey{}).(*entropy.Job)
-	if c, ok := bearer(r); ok && c.Role == entropy.RoleWorker {
+	if c, ok := bearer(r); ok && c.Role == core.RoleWorker {
 		g.worker = entropy.WorkerID(c.ID)
 	}
 	a.mu.Lock()

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
@@ -122,7 +123,7 @@ func TestServerCertificate(t *testing.T) {
 		return c
 	}
 	first := current()
-	if len(first.Leaf.URIs) != 1 || first.Leaf.URIs[0].String() != entropy.ControlPlaneURI("c1") || len(first.Certificate) != 2 {
+	if len(first.Leaf.URIs) != 1 || first.Leaf.URIs[0].String() != auth.ControlPlaneURI("c1") || len(first.Certificate) != 2 {
 		t.Errorf("URIs %v, %d certificates", first.Leaf.URIs, len(first.Certificate))
 	}
 	for _, off := range []time.Duration{0, -time.Hour, -24 * time.Hour, time.Hour, 24 * time.Hour} {

@@ -28,7 +28,7 @@ type Request struct {
 	Key    string // SHA-256 of the public key, in hex
 }
 
-// ParseRequest parses and verifies the CSR of an [entropy.CertificateRequest].
+// ParseRequest parses and verifies the CSR of an [auth.CertificateRequest].
 func ParseRequest(text string) (Request, error) {
 	bad := func(why string) (Request, error) {
 		return Request{}, entropy.Errorf(entropy.CodeInvalid, "the certificate request %s", why).

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
 
@@ -66,7 +67,7 @@ func issuer(s *identity.Succession, now func() time.Time, calls *int) func(conte
 		if err != nil {
 			return "", err
 		}
-		cert, _, err := s.IssueClient(r, entropy.WorkerURI("c1", "w1"), entropy.CertificateLife, now())
+		cert, _, err := s.IssueClient(r, auth.WorkerURI("c1", "w1"), auth.CertificateLife, now())
 		return cert, err
 	}
 }
@@ -97,7 +98,7 @@ func TestClientCertificateIsRenewed(t *testing.T) {
 		t.Error("the certificate was not kept")
 	}
 	renew := identity.RenewAt(first)
-	if part := renew.Sub(now).Hours() / entropy.CertificateLife.Hours(); part < 0.56 || part > 0.67 {
+	if part := renew.Sub(now).Hours() / auth.CertificateLife.Hours(); part < 0.56 || part > 0.67 {
 		t.Errorf("it is renewed after %.2f of its life", part)
 	}
 	now = renew.Add(-time.Minute)
@@ -117,14 +118,14 @@ func TestClientCertificateIsRenewed(t *testing.T) {
 	if show("after the takeover", 3).SerialNumber.Cmp(third.SerialNumber) != 0 {
 		t.Error("the certificate was not of the next authority")
 	}
-	if j := s.Judge(third, entropy.WorkerURI("c1", "w1"), now); !j.Good || !j.Fresh {
+	if j := s.Judge(third, auth.WorkerURI("c1", "w1"), now); !j.Good || !j.Fresh {
 		t.Errorf("%+v", j)
 	}
 	for why, j := range map[string]identity.Judgment{
-		"another holder":    s.Judge(third, entropy.WorkerURI("c1", "w2"), now),
-		"none":              s.Judge(nil, entropy.WorkerURI("c1", "w1"), now),
-		"it has ended":      s.Judge(third, entropy.WorkerURI("c1", "w1"), third.NotAfter.Add(time.Second)),
-		"its authority has": s.Judge(second, entropy.WorkerURI("c1", "w1"), now),
+		"another holder":    s.Judge(third, auth.WorkerURI("c1", "w2"), now),
+		"none":              s.Judge(nil, auth.WorkerURI("c1", "w1"), now),
+		"it has ended":      s.Judge(third, auth.WorkerURI("c1", "w1"), third.NotAfter.Add(time.Second)),
+		"its authority has": s.Judge(second, auth.WorkerURI("c1", "w1"), now),
 	} {
 		if j.Good || j.Fresh {
 			t.Errorf("%s: %+v", why, j)

@@ -4,7 +4,7 @@ import (
 	"crypto/hkdf"
 	"crypto/sha256"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 )
 
 // The purposes for which members derive keys from the cluster's shared secret.
@@ -28,14 +28,14 @@ func Derive(secret []byte, purpose string) []byte {
 }
 
 // BeaconKey returns the key that authenticates discovery packets between a token's holder and the control plane. text
-// is a credential or an [entropy.Ticket]. The key is derived from the secret itself, not from its [Hash], which is
+// is a credential or an [auth.Ticket]. The key is derived from the secret itself, not from its [Hash], which is
 // visible in the journal.
 func BeaconKey(text string) ([]byte, error) {
 	if _, err := Parse(text); err != nil {
 		return nil, err
 	}
-	if entropy.IsTicket(text) {
-		t, err := entropy.ParseTicket(text)
+	if auth.IsTicket(text) {
+		t, err := auth.ParseTicket(text)
 		if err != nil {
 			return nil, err
 		}

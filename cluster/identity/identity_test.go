@@ -14,11 +14,14 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
-func newToken(t testing.TB, role entropy.Role) (string, entropy.Token) {
+func newToken(t testing.TB, role core.Role) (string, auth.Token) {
 	t.Helper()
 	secret, tok, err := identity.New(role)
 	if err != nil {
@@ -42,14 +45,14 @@ func request(credential, key string) *http.Request {
 		r.Header.Set("Authorization", "Bearer "+credential)
 	}
 	if key != "" {
-		r.Header.Set(entropy.HeaderWorkerKey, key)
+		r.Header.Set(service.HeaderWorkerKey, key)
 	}
 	return r
 }
 
 // proves S-2: credentials have the expected format, and no part of the secret is stored.
 func TestParse(t *testing.T) {
-	for _, role := range []entropy.Role{entropy.RoleAdmin, entropy.RoleJoin, entropy.RoleWorker} {
+	for _, role := range []core.Role{core.RoleAdmin, core.RoleJoin, core.RoleWorker} {
 		secret, tok := newToken(t, role)
 		c, err := identity.Parse(secret)
 		if err != nil || c.Role != role || c.ID != tok.ID || c.Hash != tok.Hash || c.Hash != identity.Hash(secret) || len(c.Hash) != 64 {
@@ -61,7 +64,7 @@ func TestParse(t *testing.T) {
 	}
 	for _, name := range []entropy.WorkerID{"w1", "a_b_c", "x-._", entropy.WorkerID(strings.Repeat("n", 64))} {
 		key := workerKey(t, name)
-		if c, err := identity.Parse(key); err != nil || c.ID != string(name) || c.Role != entropy.RoleWorker {
+		if c, err := identity.Parse(key); err != nil || c.ID != string(name) || c.Role != core.RoleWorker {
 			t.Errorf("%s: %+v %v", key, c, err)
 		}
 	}
@@ -75,7 +78,7 @@ func TestParse(t *testing.T) {
 
 // proves attack 7: every single changed, missing or added byte is noticed
 func TestParseDamaged(t *testing.T) {
-	secret, _ := newToken(t, entropy.RoleAdmin)
+	secret, _ := newToken(t, core.RoleAdmin)
 	try := func(s string) {
 		t.Helper()
 		if _, err := identity.Parse(s); entropy.ErrorCode(err) != entropy.CodeUnauthorized || strings.Contains(err.Error(), secret) {
@@ -96,34 +99,34 @@ func TestParseDamaged(t *testing.T) {
 // proves S-2: Authenticate maps a credential to its principal.
 func TestAuthenticate(t *testing.T) {
 	a := identity.NewAuthenticator(identity.Config{})
-	admin, adminTok := newToken(t, entropy.RoleAdmin)
-	join, joinTok := newToken(t, entropy.RoleJoin)
+	admin, adminTok := newToken(t, core.RoleAdmin)
+	join, joinTok := newToken(t, core.RoleJoin)
 	key, stranger := workerKey(t, "w1"), workerKey(t, "w1")
-	a.Set([]entropy.Token{adminTok, joinTok})
+	a.Set([]auth.Token{adminTok, joinTok})
 	a.SetWorkerKey("w1", identity.Hash(key))
 	for name, c := range map[string]struct {
 		r    *http.Request
-		want entropy.Principal
+		want core.Principal
 	}{
-		"nobody":               {request("", ""), entropy.Principal{}},
-		"admin":                {request(admin, ""), entropy.Principal{Role: entropy.RoleAdmin, Name: adminTok.ID}},
-		"admin with a key":     {request(admin, key), entropy.Principal{Role: entropy.RoleAdmin, Name: adminTok.ID}},
-		"join":                 {request(join, ""), entropy.Principal{Role: entropy.RoleJoin, Name: joinTok.ID}},
-		"join with a key":      {request(join, stranger), entropy.Principal{Role: entropy.RoleJoin, Name: "w1", KeyHash: identity.Hash(stranger)}},
-		"join with rubbish":    {request(join, "x"), entropy.Principal{}},
-		"join with a token":    {request(join, admin), entropy.Principal{}},
-		"worker":               {request(key, ""), entropy.Principal{Role: entropy.RoleWorker, Name: "w1", KeyHash: identity.Hash(key)}},
-		"another key of w1":    {request(stranger, ""), entropy.Principal{}},
-		"unknown worker":       {request(workerKey(t, "w2"), ""), entropy.Principal{}},
-		"key only as header":   {request("", key), entropy.Principal{}},
-		"lower-case scheme":    {&http.Request{Header: http.Header{"Authorization": {"bearer " + admin}}}, entropy.Principal{Role: entropy.RoleAdmin, Name: adminTok.ID}},
-		"two credentials":      {&http.Request{Header: http.Header{"Authorization": {"Bearer " + admin, "Bearer " + admin}}}, entropy.Principal{}},
-		"two keys":             {&http.Request{Header: http.Header{"Authorization": {"Bearer " + join}, entropy.HeaderWorkerKey: {key, key}}}, entropy.Principal{}},
-		"another scheme":       {&http.Request{Header: http.Header{"Authorization": {"Basic " + admin}}}, entropy.Principal{}},
-		"nothing after Bearer": {&http.Request{Header: http.Header{"Authorization": {"Bearer "}}}, entropy.Principal{}},
+		"nobody":               {request("", ""), core.Principal{}},
+		"admin":                {request(admin, ""), core.Principal{Role: core.RoleAdmin, Name: adminTok.ID}},
+		"admin with a key":     {request(admin, key), core.Principal{Role: core.RoleAdmin, Name: adminTok.ID}},
+		"join":                 {request(join, ""), core.Principal{Role: core.RoleJoin, Name: joinTok.ID}},
+		"join with a key":      {request(join, stranger), core.Principal{Role: core.RoleJoin, Name: "w1", KeyHash: identity.Hash(stranger)}},
+		"join with rubbish":    {request(join, "x"), core.Principal{}},
+		"join with a token":    {request(join, admin), core.Principal{}},
+		"worker":               {request(key, ""), core.Principal{Role: core.RoleWorker, Name: "w1", KeyHash: identity.Hash(key)}},
+		"another key of w1":    {request(stranger, ""), core.Principal{}},
+		"unknown worker":       {request(workerKey(t, "w2"), ""), core.Principal{}},
+		"key only as header":   {request("", key), core.Principal{}},
+		"lower-case scheme":    {&http.Request{Header: http.Header{"Authorization": {"bearer " + admin}}}, core.Principal{Role: core.RoleAdmin, Name: adminTok.ID}},
+		"two credentials":      {&http.Request{Header: http.Header{"Authorization": {"Bearer " + admin, "Bearer " + admin}}}, core.Principal{}},
+		"two keys":             {&http.Request{Header: http.Header{"Authorization": {"Bearer " + join}, service.HeaderWorkerKey: {key, key}}}, core.Principal{}},
+		"another scheme":       {&http.Request{Header: http.Header{"Authorization": {"Basic " + admin}}}, core.Principal{}},
+		"nothing after Bearer": {&http.Request{Header: http.Header{"Authorization": {"Bearer "}}}, core.Principal{}},
 	} {
 		got, err := a.Authenticate(c.r)
-		if got != c.want || (err == nil) != (c.want != entropy.Principal{}) {
+		if got != c.want || (err == nil) != (c.want != core.Principal{}) {
 			t.Errorf("%s: %+v %v, want %+v", name, got, err, c.want)
 		}
 		if err != nil && entropy.ErrorCode(err) != entropy.CodeUnauthorized {
@@ -136,7 +139,7 @@ func TestAuthenticate(t *testing.T) {
 func TestRevocation(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 	a := identity.NewAuthenticator(identity.Config{Now: func() time.Time { return now }})
-	secret, tok := newToken(t, entropy.RoleAdmin)
+	secret, tok := newToken(t, core.RoleAdmin)
 	ok := func(want bool) {
 		t.Helper()
 		if _, err := a.Authenticate(request(secret, "")); (err == nil) != want {
@@ -160,7 +163,7 @@ func TestRevocation(t *testing.T) {
 	tok.Revoked = true
 	a.Add(tok)
 	ok(false)
-	tok.Revoked, tok.Role = false, entropy.RoleJoin // the credential's role no longer matches the stored one
+	tok.Revoked, tok.Role = false, core.RoleJoin // the credential's role no longer matches the stored one
 	a.Add(tok)
 	ok(false)
 	a.Set(nil)
@@ -170,10 +173,10 @@ func TestRevocation(t *testing.T) {
 // proves S-2, attack 5: when a credential becomes invalid, its open requests are canceled and other requests are not.
 func TestGuard(t *testing.T) {
 	a := identity.NewAuthenticator(identity.Config{})
-	one, oneTok := newToken(t, entropy.RoleAdmin)
-	two, twoTok := newToken(t, entropy.RoleAdmin)
+	one, oneTok := newToken(t, core.RoleAdmin)
+	two, twoTok := newToken(t, core.RoleAdmin)
 	key := workerKey(t, "w1")
-	a.Set([]entropy.Token{oneTok, twoTok})
+	a.Set([]auth.Token{oneTok, twoTok})
 	a.SetWorkerKey("w1", identity.Hash(key))
 	guard := func(credential string) context.Context {
 		ctx, stop := a.Guard(t.Context(), request(credential, ""))
@@ -197,7 +200,7 @@ func TestGuard(t *testing.T) {
 		t.Error("a forgotten worker's request goes on")
 	}
 	soon := time.Now().Add(10 * time.Millisecond)
-	threeSecret, three := newToken(t, entropy.RoleAdmin)
+	threeSecret, three := newToken(t, core.RoleAdmin)
 	three.ExpiresAt = &soon
 	a.Add(three)
 	select {
@@ -286,7 +289,7 @@ func TestWorkerKeyFile(t *testing.T) {
 			t.Fatalf("eight starts made different keys: %q", keys)
 		}
 	}
-	if c, err := identity.Parse(keys[0]); err != nil || c.ID != "w1" || c.Role != entropy.RoleWorker {
+	if c, err := identity.Parse(keys[0]); err != nil || c.ID != "w1" || c.Role != core.RoleWorker {
 		t.Errorf("%+v %v", c, err)
 	}
 	_, err := identity.LoadOrCreateWorkerKey(path, "w2")
@@ -327,11 +330,11 @@ func TestRevokedWorkerKey(t *testing.T) {
 
 // proves S-2: no input makes the parser panic, and it accepts a credential only in the exact form in which it was generated.
 func FuzzParse(f *testing.F) {
-	secret, _ := newToken(f, entropy.RoleAdmin)
+	secret, _ := newToken(f, core.RoleAdmin)
 	f.Add(secret)
 	f.Add(workerKey(f, "a_b"))
 	f.Add("ent_admin__")
-	f.Add(entropy.Ticket{ClusterID: "c", CAPin: strings.Repeat("ab", 32), Secret: secret}.String())
+	f.Add(auth.Ticket{ClusterID: "c", CAPin: strings.Repeat("ab", 32), Secret: secret}.String())
 	f.Add("2." + strings.Repeat("A", 43) + "," + strings.Repeat("B", 43))
 	f.Add("K7QX2-9MFTB3")
 	f.Fuzz(func(t *testing.T, s string) {
@@ -345,13 +348,13 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if t2, err := entropy.ParseTicket(s); err == nil {
+		if t2, err := auth.ParseTicket(s); err == nil {
 			if c.Cluster != t2.ClusterID || c.CAPin != t2.CAPin {
 				t.Errorf("%q parsed as %+v", s, c)
 			}
 			s = t2.Secret
 		}
-		if c.Hash != identity.Hash(s) || entropy.ValidateID("id", c.ID) != nil || !strings.HasPrefix(s, "ent_"+string(c.Role)+"_"+c.ID+"_") {
+		if c.Hash != identity.Hash(s) || core.ValidateID("id", c.ID) != nil || !strings.HasPrefix(s, "ent_"+string(c.Role)+"_"+c.ID+"_") {
 			t.Errorf("%q parsed as %+v", s, c)
 		}
 	})
@@ -373,23 +376,23 @@ func BenchmarkAuthenticate(b *testing.B) {
 // proves S-1, S-2: reducing a user's permissions cancels the user's open requests.
 func TestChangedPerson(t *testing.T) {
 	a := identity.NewAuthenticator(identity.Config{})
-	secret, tok, err := identity.New(entropy.RolePerson)
+	secret, tok, err := identity.New(core.RolePerson)
 	if err != nil {
 		t.Fatal(err)
 	}
-	tok.Name, tok.Level, tok.Tenant = "ann", entropy.RoleOperator, "ann"
+	tok.Name, tok.Level, tok.Tenant = "ann", core.RoleOperator, "ann"
 	a.Add(tok)
 	ctx, stop := a.Guard(t.Context(), request(secret, ""))
 	defer stop()
 	p, err := a.Authenticate(request(secret, ""))
-	if err != nil || p.String() != "person:ann" || p.Level != entropy.RoleOperator || p.Within() != "" {
+	if err != nil || p.String() != "person:ann" || p.Level != core.RoleOperator || p.Within() != "" {
 		t.Fatalf("%+v %v", p, err)
 	}
 	a.Add(tok) // nothing has changed
 	if ctx.Err() != nil {
 		t.Fatal("a request ended for nothing")
 	}
-	tok.Level = entropy.RoleUser
+	tok.Level = core.RoleUser
 	a.Add(tok)
 	if cause := context.Cause(ctx); entropy.ErrorCode(cause) != entropy.CodeUnauthorized {
 		t.Errorf("what an operator began goes on: %v", cause)

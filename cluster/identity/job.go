@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -25,7 +26,7 @@ func (a *Authenticator) JobToken(job entropy.JobID, assignment entropy.Assignmen
 	if err != nil || len(raw) != assignmentBytes || formatAssignment(raw) != string(assignment) {
 		return "", entropy.Errorf(entropy.CodeInternal, "assignment %.64q is not a UUID", assignment)
 	}
-	text := prefix + string(entropy.RoleJob) + "_" + string(job) + "_" + base64.RawURLEncoding.EncodeToString(append(raw, a.signJob(string(job), raw)...))
+	text := prefix + string(core.RoleJob) + "_" + string(job) + "_" + base64.RawURLEncoding.EncodeToString(append(raw, a.signJob(string(job), raw)...))
 	return text + "_" + checkSum(text), nil
 }
 
@@ -37,12 +38,12 @@ func (a *Authenticator) signJob(job string, assignment []byte) []byte {
 }
 
 // jobOf returns the attempt that a job token belongs to.
-func (a *Authenticator) jobOf(c Credential) (entropy.Principal, error) {
+func (a *Authenticator) jobOf(c Credential) (core.Principal, error) {
 	assignment, signature := c.proof[:assignmentBytes], c.proof[assignmentBytes:]
 	if !hmac.Equal(signature, a.signJob(c.ID, assignment)) {
-		return entropy.Principal{}, errUnauthorized
+		return core.Principal{}, errUnauthorized
 	}
-	return entropy.Principal{Role: entropy.RoleJob, Name: c.ID, Token: formatAssignment(assignment)}, nil
+	return core.Principal{Role: core.RoleJob, Name: c.ID, Token: formatAssignment(assignment)}, nil
 }
 
 func formatAssignment(b []byte) string {
@@ -75,7 +76,7 @@ func (a *Authenticator) hadToken(name string, at time.Time) bool {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
 	for _, t := range a.tokens {
-		if t.Role == entropy.RolePerson && t.Name == name && !t.Revoked && !t.CreatedAt.Truncate(time.Millisecond).After(at) {
+		if t.Role == core.RolePerson && t.Name == name && !t.Revoked && !t.CreatedAt.Truncate(time.Millisecond).After(at) {
 			return true
 		}
 	}

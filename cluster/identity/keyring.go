@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 )
 
 const (
@@ -35,21 +36,21 @@ type Keyring struct {
 }
 
 // Stage returns the current rotation stage.
-func (k Keyring) Stage() entropy.KeyStage {
-	return []entropy.KeyStage{entropy.KeysSettled, entropy.KeysInstalled, entropy.KeysUsed}[(k.Version-1)%3]
+func (k Keyring) Stage() auth.KeyStage {
+	return []auth.KeyStage{auth.KeysSettled, auth.KeysInstalled, auth.KeysUsed}[(k.Version-1)%3]
 }
 
 // Next returns the keyring after one more rotation step. The first step generates a new secret. k is not modified.
 func (k Keyring) Next() Keyring {
 	next := Keyring{Version: k.Version + 1, Retired: k.Retired}
 	switch k.Stage() {
-	case entropy.KeysSettled:
+	case auth.KeysSettled:
 		fresh := make([]byte, secretKeyBytes)
 		rand.Read(fresh) // never fails: crypto/rand documents it
 		next.Keys = [][]byte{k.Keys[0], fresh}
-	case entropy.KeysInstalled:
+	case auth.KeysInstalled:
 		next.Keys = [][]byte{k.Keys[1], k.Keys[0]}
-	case entropy.KeysUsed:
+	case auth.KeysUsed:
 		next.Keys = k.Keys[:1]
 		retired := append([][]byte{k.Keys[1]}, k.Retired...)
 		next.Retired = retired[:min(len(retired), maxRetired)]
@@ -120,7 +121,7 @@ func ParseKeyring(text string) (Keyring, error) {
 
 // valid reports whether the keyring's invariant holds.
 func (k Keyring) valid() bool {
-	if k.Stage() == entropy.KeysSettled {
+	if k.Stage() == auth.KeysSettled {
 		return len(k.Keys) == 1 && len(k.Retired) <= maxRetired
 	}
 	return len(k.Keys) == 2 && !bytes.Equal(k.Keys[0], k.Keys[1]) && len(k.Retired) <= maxRetired

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
 
@@ -18,7 +19,7 @@ import (
 func TestKeyringRotation(t *testing.T) {
 	path := filepath.Join(t.TempDir(), identity.ClusterKeyFile)
 	k, err := identity.LoadOrCreateKeyring(path)
-	if err != nil || k.Stage() != entropy.KeysSettled {
+	if err != nil || k.Stage() != auth.KeysSettled {
 		t.Fatal(k.Version, err)
 	}
 	accepts := func(k identity.Keyring, key []byte) bool {
@@ -45,7 +46,7 @@ func TestKeyringRotation(t *testing.T) {
 		}
 		k = again
 	}
-	if k.Stage() != entropy.KeysSettled || accepts(k, first) || len(k.Retired) != 8 {
+	if k.Stage() != auth.KeysSettled || accepts(k, first) || len(k.Retired) != 8 {
 		t.Errorf("after ten rotations: %s, %d retired", k.Stage(), len(k.Retired))
 	}
 }

@@ -30,7 +30,7 @@ const (
 type Membership struct {
 	ClusterID string `json:"cluster_id"`
 	CAPin     string `json:"ca_pin"` // "" when the control plane serves plain HTTP to other hosts
-	// Authority is the latest CA rotation version that the worker has applied; see [entropy.Registered].
+	// Authority is the latest CA rotation version that the worker has applied; see [jobs.Registered].
 	Authority uint64 `json:"authority,omitempty"`
 }
 

@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
@@ -106,7 +107,7 @@ func checkSecretFile(path string, info fs.FileInfo) error {
 // LoadOrCreateWorkerKey returns the named worker's credential from path, generating it if the file is missing.
 // Concurrent processes get the same key. It fails if the key belongs to a worker with a different name.
 func LoadOrCreateWorkerKey(path string, name entropy.WorkerID) (secret string, err error) {
-	if err := entropy.ValidateID("worker name", string(name)); err != nil {
+	if err := core.ValidateID("worker name", string(name)); err != nil {
 		return "", err
 	}
 	secret, err = ReadSecretFile(path)
@@ -130,7 +131,7 @@ func LoadOrCreateWorkerKey(path string, name entropy.WorkerID) (secret string, e
 
 func checkWorkerKey(path, secret string, name entropy.WorkerID) error {
 	c, err := Parse(secret)
-	if err != nil || c.Role != entropy.RoleWorker {
+	if err != nil || c.Role != core.RoleWorker {
 		return entropy.Errorf(entropy.CodeInvalid, "%s does not contain a worker key", path).
 			WithHint("restore it from a backup; without it the worker must join under a new name")
 	}

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 )
 
 const (
@@ -95,7 +95,7 @@ func (a *Authority) issue(hosts []string, now time.Time) (*tls.Certificate, erro
 	if err != nil {
 		return nil, fmt.Errorf("issue certificate: %w", err)
 	}
-	name, err := url.Parse(entropy.ControlPlaneURI(a.clusterID))
+	name, err := url.Parse(auth.ControlPlaneURI(a.clusterID))
 	if err != nil {
 		return nil, fmt.Errorf("issue certificate: %w", err)
 	}

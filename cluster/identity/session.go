@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 const (
@@ -71,7 +73,7 @@ func (a *Authenticator) Enter(text string) (token string, err error) {
 		return x.token, nil
 	}
 	c, err := Parse(strings.TrimSpace(text))
-	if err == nil && c.Role != entropy.RoleAdmin && c.Role != entropy.RolePerson {
+	if err == nil && c.Role != core.RoleAdmin && c.Role != core.RolePerson {
 		return "", entropy.Errorf(entropy.CodeForbidden, "a token of role %s cannot sign in to the web console", c.Role).
 			WithHint("use an admin token or a user's token")
 	}
@@ -123,15 +125,15 @@ func (a *Authenticator) liveHash(id string) string {
 }
 
 // session verifies a request's session cookie, and returns its token and expiry time.
-func (a *Authenticator) session(r *http.Request) (entropy.Token, time.Time, bool) {
+func (a *Authenticator) session(r *http.Request) (auth.Token, time.Time, bool) {
 	c, err := r.Cookie(a.cookie())
-	if err != nil || len(c.Value) > 2*entropy.MaxIDLength {
-		return entropy.Token{}, time.Time{}, false
+	if err != nil || len(c.Value) > 2*core.MaxIDLength {
+		return auth.Token{}, time.Time{}, false
 	}
 	i := strings.LastIndexByte(c.Value, '.')
 	k := strings.LastIndexByte(c.Value[:max(i, 0)], '.')
 	if k < 0 {
-		return entropy.Token{}, time.Time{}, false
+		return auth.Token{}, time.Time{}, false
 	}
 	seconds, err := strconv.ParseInt(c.Value[k+1:i], 10, 64)
 	until := time.Unix(seconds, 0)

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // Signing determines which workers must sign their requests.
@@ -38,7 +40,7 @@ const (
 // the worker retries.
 var ErrStale = entropy.Errorf(entropy.CodeUnauthorized,
 	"the request was signed for a different run of the control plane or a different time, or it was replayed").
-	WithHint("sign it again with the value of the %s header; entropy worker does this automatically", entropy.HeaderSignFor)
+	WithHint("sign it again with the value of the %s header; entropy worker does this automatically", auth.HeaderSignFor)
 
 // ErrRepeated is the [ErrStale] for a valid signature that was, or may have been, used before.
 var ErrRepeated = fmt.Errorf("repeated signature: %w", ErrStale)
@@ -47,7 +49,7 @@ var ErrRepeated = fmt.Errorf("repeated signature: %w", ErrStale)
 type boundKey struct {
 	keyHash string
 	public  [ed25519.PublicKeySize]byte
-	runKey  *entropy.RunKey // the most recently used run key, or nil
+	runKey  *auth.RunKey // the most recently used run key, or nil
 }
 
 // BindWorkerKey binds the worker key with the given hash to a public signing key. Requests that present the worker key
@@ -63,18 +65,18 @@ func (a *Authenticator) BindWorkerKey(id entropy.WorkerID, keyHash string, publi
 }
 
 // Run returns the ID of this control plane process and the time since its start. Workers include both in their signatures.
-func (a *Authenticator) Run() entropy.Run {
-	return entropy.Run{ID: a.run, Time: a.now().Sub(a.began).Milliseconds()}
+func (a *Authenticator) Run() auth.Run {
+	return auth.Run{ID: a.run, Time: a.now().Sub(a.began).Milliseconds()}
 }
 
 // SignedBy returns the public key that signed an authenticated request. It returns false if the request is unsigned or
 // signatures are ignored.
 func (a *Authenticator) SignedBy(r *http.Request) (public [ed25519.PublicKeySize]byte, ok bool) {
-	values := r.Header[entropy.HeaderSignature]
+	values := r.Header[auth.HeaderSignature]
 	if len(values) != 1 || a.conf.Signing == SignIgnored {
 		return public, false
 	}
-	s, err := entropy.ParseSignature(values[0])
+	s, err := auth.ParseSignature(values[0])
 	return s.Key, err == nil
 }
 
@@ -88,7 +90,7 @@ func (a *Authenticator) checkSignature(r *http.Request, key Credential, known bo
 	owner := a.bound[entropy.WorkerID(key.ID)]
 	a.mu.RUnlock()
 	bound := owner.keyHash == key.Hash
-	switch values := r.Header[entropy.HeaderSignature]; {
+	switch values := r.Header[auth.HeaderSignature]; {
 	case len(values) == 0 && bound:
 		return entropy.Errorf(entropy.CodeUnauthorized, "worker %s normally signs its requests, but this one is not signed", key.ID).
 			WithHint("run the release of entropy that last ran on the worker, or a newer one; " +
@@ -101,7 +103,7 @@ func (a *Authenticator) checkSignature(r *http.Request, key Credential, known bo
 	case len(values) > 1:
 		return errUnauthorized
 	}
-	s, err := entropy.ParseSignature(r.Header[entropy.HeaderSignature][0])
+	s, err := auth.ParseSignature(r.Header[auth.HeaderSignature][0])
 	switch {
 	case err != nil:
 		return err
@@ -116,7 +118,7 @@ func (a *Authenticator) checkSignature(r *http.Request, key Credential, known bo
 }
 
 // admitOnce verifies a new request's signature and rejects replays.
-func (a *Authenticator) admitOnce(r *http.Request, key Credential, s *entropy.Signature) error {
+func (a *Authenticator) admitOnce(r *http.Request, key Credential, s *auth.Signature) error {
 	now := a.Run()
 	if off := s.Run.Time - now.Time; s.Run.ID != now.ID || max(off, -off) > signatureWindow.Milliseconds() {
 		return ErrStale
@@ -127,18 +129,18 @@ func (a *Authenticator) admitOnce(r *http.Request, key Credential, s *entropy.Si
 	if !a.replays.first([16]byte(s.Value[:16]), s.Run.Time, now.Time) {
 		return ErrRepeated
 	}
-	if r.Body != nil && !entropy.NamesContent(r.URL.Path) {
+	if r.Body != nil && !auth.NamesContent(r.URL.Path) {
 		r.Body = &signedBody{r.Body, sha256.New(), s.Body}
 	}
 	return nil
 }
 
 // verify reports whether the holder of s.Key signed the request. The worker may use that key directly, or an
-// [entropy.RunKey], a secret that it shares with this process. One run key is cached per worker, and only for workers
+// [auth.RunKey], a secret that it shares with this process. One run key is cached per worker, and only for workers
 // with a registered signing key, so that unknown callers cannot consume memory.
-func (a *Authenticator) verify(r *http.Request, key Credential, s *entropy.Signature) bool {
-	call := entropy.SignedCall{KeyHash: key.Hash, Method: r.Method, Target: entropy.SignedTarget(r.URL), Epoch: r.Header.Get(entropy.HeaderEpoch)}
-	id, offer := entropy.WorkerID(key.ID), r.Header.Get(entropy.HeaderRunKey)
+func (a *Authenticator) verify(r *http.Request, key Credential, s *auth.Signature) bool {
+	call := auth.SignedCall{KeyHash: key.Hash, Method: r.Method, Target: auth.SignedTarget(r.URL), Epoch: r.Header.Get(service.HeaderEpoch)}
+	id, offer := entropy.WorkerID(key.ID), r.Header.Get(auth.HeaderRunKey)
 	if offer == "" {
 		return s.Verify(call)
 	}
@@ -149,7 +151,7 @@ func (a *Authenticator) verify(r *http.Request, key Credential, s *entropy.Signa
 	if bound && owner.runKey != nil && owner.runKey.Offer == offer {
 		return owner.runKey.Verify(s, call)
 	}
-	runKey := entropy.AcceptRunKey(a.runSecret, key.Hash, s.Key, offer)
+	runKey := auth.AcceptRunKey(a.runSecret, key.Hash, s.Key, offer)
 	if runKey == nil || !runKey.Verify(s, call) {
 		return false
 	}

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
 
@@ -42,14 +44,14 @@ func (s *signing) request(off time.Duration) *http.Request {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	g := entropy.Signature{Run: s.a.Run(), Body: sha256.Sum256(nil)}
+	g := auth.Signature{Run: s.a.Run(), Body: sha256.Sum256(nil)}
 	g.Run.Time += off.Milliseconds()
 	for i := range g.Nonce {
 		g.Nonce[i] = byte(rand.Uint32())
 	}
-	g.Sign(s.private, entropy.SignedCall{KeyHash: identity.Hash(s.key), Method: "POST", Target: "heartbeat"})
+	g.Sign(s.private, auth.SignedCall{KeyHash: identity.Hash(s.key), Method: "POST", Target: "heartbeat"})
 	r.Header.Set("Authorization", "Bearer "+s.key)
-	r.Header.Set(entropy.HeaderSignature, g.String())
+	r.Header.Set(auth.HeaderSignature, g.String())
 	return r
 }
 
@@ -104,7 +106,7 @@ func TestWhoHasToSign(t *testing.T) {
 		{identity.SignIgnored, true, true, true, false},
 	} {
 		s := newSigning(t, identity.Config{Signing: c.conf})
-		join, token := newToken(t, entropy.RoleJoin)
+		join, token := newToken(t, core.RoleJoin)
 		s.a.Add(token)
 		alone := func() bool {
 			_, err := s.a.Authenticate(request(s.key, ""))
@@ -192,15 +194,15 @@ func TestRunKey(t *testing.T) {
 	s := newSigning(t, identity.Config{})
 	run, hash := s.a.Run().ID, identity.Hash(s.key)
 	s.a.BindWorkerKey("w1", hash, s.public())
-	signed := func(k *entropy.RunKey, offer string) *http.Request {
+	signed := func(k *auth.RunKey, offer string) *http.Request {
 		r := s.request(0)
-		g, err := entropy.ParseSignature(r.Header.Get(entropy.HeaderSignature))
+		g, err := auth.ParseSignature(r.Header.Get(auth.HeaderSignature))
 		if err != nil {
 			t.Fatal(err)
 		}
-		g.Value = k.Sign(&g, entropy.SignedCall{KeyHash: hash, Method: "POST", Target: "heartbeat"})
-		r.Header.Set(entropy.HeaderSignature, g.String())
-		r.Header.Set(entropy.HeaderRunKey, offer)
+		g.Value = k.Sign(&g, auth.SignedCall{KeyHash: hash, Method: "POST", Target: "heartbeat"})
+		r.Header.Set(auth.HeaderSignature, g.String())
+		r.Header.Set(auth.HeaderRunKey, offer)
 		return r
 	}
 	admits := func(r *http.Request) bool {
@@ -208,12 +210,12 @@ func TestRunKey(t *testing.T) {
 		return err == nil
 	}
 	_, stranger, _ := ed25519.GenerateKey(nil)
-	first, second := entropy.OfferRunKey(run, hash, s.private, [32]byte{1: 1}), entropy.OfferRunKey(run, hash, s.private, [32]byte{1: 2})
-	for _, good := range []*entropy.RunKey{first, first, second} {
-		for name, bad := range map[string]*entropy.RunKey{
-			"a stranger":        entropy.OfferRunKey(run, hash, stranger, [32]byte{1: 3}),
-			"another run":       entropy.OfferRunKey(identity.NewAuthenticator(identity.Config{}).Run().ID, hash, s.private, [32]byte{1: 4}),
-			"another shown key": entropy.OfferRunKey(run, identity.Hash("other"), s.private, [32]byte{1: 5}),
+	first, second := auth.OfferRunKey(run, hash, s.private, [32]byte{1: 1}), auth.OfferRunKey(run, hash, s.private, [32]byte{1: 2})
+	for _, good := range []*auth.RunKey{first, first, second} {
+		for name, bad := range map[string]*auth.RunKey{
+			"a stranger":        auth.OfferRunKey(run, hash, stranger, [32]byte{1: 3}),
+			"another run":       auth.OfferRunKey(identity.NewAuthenticator(identity.Config{}).Run().ID, hash, s.private, [32]byte{1: 4}),
+			"another shown key": auth.OfferRunKey(run, identity.Hash("other"), s.private, [32]byte{1: 5}),
 			"nobody":            {Offer: "AAAA"},
 		} {
 			if admits(signed(bad, bad.Offer)) || admits(signed(bad, good.Offer)) {
@@ -236,7 +238,7 @@ func TestRunKey(t *testing.T) {
 		t.Error("the run key outlived the revocation")
 	}
 	for _, id := range []string{"ABCDEFGHIJKLMNOPQRSTUVWXYZ", "ab", strings.Repeat("0", 64)} {
-		if entropy.OfferRunKey(id, hash, s.private, [32]byte{1: 6}) != nil {
+		if auth.OfferRunKey(id, hash, s.private, [32]byte{1: 6}) != nil {
 			t.Errorf("the run %s was taken for a public key", id)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
 
@@ -34,7 +35,7 @@ func serve(t *testing.T, conf *tls.Config) string {
 		t.Fatal(err)
 	}
 	server, done := &http.Server{ErrorLog: log.New(io.Discard, "", 0), Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set(entropy.HeaderAPI, entropy.APIVersion)
+		w.Header().Set(service.HeaderAPI, service.APIVersion)
 		w.Header().Set("Content-Type", "application/json")
 		io.WriteString(w, `{"version":"tls"}`)
 	})}, make(chan struct{})

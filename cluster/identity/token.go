@@ -25,6 +25,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/api/core"
 )
 
@@ -34,49 +35,49 @@ const (
 	secretLength = 43 // length of 32 bytes in base64url without padding
 	sumLength    = 8  // length of a CRC-32C in hex
 
-	// MaxLength is the maximum length of a credential in bytes, including one wrapped in an [entropy.Ticket]. Longer
+	// MaxLength is the maximum length of a credential in bytes, including one wrapped in an [auth.Ticket]. Longer
 	// input is rejected without being parsed.
-	MaxLength = len("ent1.") + entropy.MaxIDLength + 1 + 64 + 1 + len(prefix) + 16 + 1 + entropy.MaxIDLength + 1 + secretLength + 1 + sumLength
+	MaxLength = len("ent1.") + core.MaxIDLength + 1 + 64 + 1 + len(prefix) + 16 + 1 + core.MaxIDLength + 1 + secretLength + 1 + sumLength
 )
 
 // Credential is a parsed credential. It has not been verified.
 type Credential struct {
-	Role entropy.Role
+	Role core.Role
 	ID   string // the worker's name for a worker key, the job's ID for a job token, or else the token's ID
 	Hash string // see Hash
 
-	// Cluster and CAPin come from the enclosing [entropy.Ticket], and are "" for a bare credential. Hash does not
+	// Cluster and CAPin come from the enclosing [auth.Ticket], and are "" for a bare credential. Hash does not
 	// cover them.
 	Cluster, CAPin string
 
 	proof [secretBytes]byte // the secret of a job token; see JobToken
 }
 
-// New generates a credential for a role, and the [entropy.Token] to store for it. The caller sets the token's CreatedAt
+// New generates a credential for a role, and the [auth.Token] to store for it. The caller sets the token's CreatedAt
 // and ExpiresAt. The secret cannot be recovered from the token.
-func New(role entropy.Role) (secret string, tok entropy.Token, err error) {
+func New(role core.Role) (secret string, tok auth.Token, err error) {
 	var id [8]byte
 	rand.Read(id[:]) // never fails: crypto/rand documents it
 	secret, err = compose(role, hex.EncodeToString(id[:]))
 	if err != nil {
-		return "", entropy.Token{}, err
+		return "", auth.Token{}, err
 	}
-	return secret, entropy.Token{ID: hex.EncodeToString(id[:]), Role: role, Hash: Hash(secret)}, nil
+	return secret, auth.Token{ID: hex.EncodeToString(id[:]), Role: role, Hash: Hash(secret)}, nil
 }
 
 // NewWorkerKey makes the credential of a worker with this name.
 func NewWorkerKey(name entropy.WorkerID) (secret string, err error) {
-	return compose(entropy.RoleWorker, string(name))
+	return compose(core.RoleWorker, string(name))
 }
 
 // NewSecret generates a new secret for an existing token, in the same format as [New].
-func NewSecret(role entropy.Role, id string) (secret string, err error) { return compose(role, id) }
+func NewSecret(role core.Role, id string) (secret string, err error) { return compose(role, id) }
 
-func compose(role entropy.Role, id string) (string, error) {
-	if !knownRole(role) || role == entropy.RoleJob {
+func compose(role core.Role, id string) (string, error) {
+	if !knownRole(role) || role == core.RoleJob {
 		return "", entropy.Errorf(entropy.CodeInvalid, "unknown role %q", role).WithHint("use admin, worker or join")
 	}
-	if err := entropy.ValidateID("name", id); err != nil {
+	if err := core.ValidateID("name", id); err != nil {
 		return "", err
 	}
 	var b [secretBytes]byte
@@ -85,8 +86,8 @@ func compose(role entropy.Role, id string) (string, error) {
 	return text + "_" + checkSum(text), nil
 }
 
-func knownRole(r entropy.Role) bool {
-	return r.OnBus() || r == entropy.RoleAdmin || r == entropy.RoleWorker || r == entropy.RoleJoin || r == entropy.RolePerson || r == entropy.RoleJob ||
+func knownRole(r core.Role) bool {
+	return r.OnBus() || r == core.RoleAdmin || r == core.RoleWorker || r == core.RoleJoin || r == core.RolePerson || r == core.RoleJob ||
 		r == core.RoleStandby
 }
 
@@ -103,7 +104,7 @@ func Hash(secret string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Parse parses a credential, or an [entropy.Ticket] that contains one. It checks only the format and the checksum.
+// Parse parses a credential, or an [auth.Ticket] that contains one. It checks only the format and the checksum.
 // Its errors never include the secret.
 func Parse(text string) (Credential, error) {
 	fail := func(why string) (Credential, error) {
@@ -113,13 +114,13 @@ func Parse(text string) (Credential, error) {
 	if len(text) > MaxLength {
 		return fail("is too long")
 	}
-	if entropy.IsTicket(text) {
-		t, err := entropy.ParseTicket(text)
+	if auth.IsTicket(text) {
+		t, err := auth.ParseTicket(text)
 		if err != nil {
 			e := entropy.AsError(err)
 			return Credential{}, entropy.Errorf(entropy.CodeUnauthorized, "%s", e.Message).WithHint("%s", e.Hint)
 		}
-		if entropy.IsTicket(t.Secret) {
+		if auth.IsTicket(t.Secret) {
 			return fail("is damaged")
 		}
 		c, err := Parse(t.Secret)
@@ -143,15 +144,15 @@ func Parse(text string) (Credential, error) {
 		return fail("is damaged or truncated: its checksum does not match")
 	}
 	role, id, _ := strings.Cut(body[:len(body)-tail], "_")
-	if !knownRole(entropy.Role(role)) || entropy.ValidateID("id", id) != nil {
+	if !knownRole(core.Role(role)) || core.ValidateID("id", id) != nil {
 		return fail("has no role and ID")
 	}
 	raw, err := base64.RawURLEncoding.Strict().DecodeString(secret[1 : 1+secretLength])
 	if err != nil {
 		return fail("is damaged: its secret is not base64url")
 	}
-	c := Credential{Role: entropy.Role(role), ID: id, Hash: Hash(text)}
-	if c.Role == entropy.RoleJob {
+	c := Credential{Role: core.Role(role), ID: id, Hash: Hash(text)}
+	if c.Role == core.RoleJob {
 		copy(c.proof[:], raw)
 	}
 	return c, nil

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 const (
@@ -28,12 +30,12 @@ func (u *unknownWorkers) expire(now time.Time) {
 // noteUnknown remembers the worker that a refused request claims to come from.
 func (a *Authenticator) noteUnknown(r *http.Request) {
 	c, ok := bearer(r)
-	if ok && c.Role == entropy.RoleJoin {
-		key, err := Parse(r.Header.Get(entropy.HeaderWorkerKey))
+	if ok && c.Role == core.RoleJoin {
+		key, err := Parse(r.Header.Get(service.HeaderWorkerKey))
 		c, ok = key, err == nil && a.matchesCluster(c)
 	}
 	id := entropy.WorkerID(c.ID)
-	if !ok || c.Role != entropy.RoleWorker || entropy.ValidateID("worker", c.ID) != nil || a.knows(id) {
+	if !ok || c.Role != core.RoleWorker || core.ValidateID("worker", c.ID) != nil || a.knows(id) {
 		return
 	}
 	u, now := &a.unknown, a.now()

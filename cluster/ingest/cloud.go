@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
@@ -19,7 +20,7 @@ func fromCloud(e *entropy.Event, raw map[string]any, came time.Time) (map[string
 	if !uuid().MatchString(e.ID) { // other IDs are unique only within their source
 		h := sha256.Sum256([]byte(source))
 		of := "." + hex.EncodeToString(h[:4])
-		if entropy.ValidateID("id", e.ID+of) != nil {
+		if core.ValidateID("id", e.ID+of) != nil {
 			h := sha256.Sum256([]byte(e.ID))
 			e.ID = hex.EncodeToString(h[:16])
 		}

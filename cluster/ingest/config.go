@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/when"
 )
@@ -141,7 +142,7 @@ func (c Config) validate() error {
 
 func (r *Rule) problems() (p []string) {
 	bad := func(format string, args ...any) { p = append(p, fmt.Sprintf(format, args...)) }
-	if err := entropy.ValidateID("name", r.Name); err != nil {
+	if err := core.ValidateID("name", r.Name); err != nil {
 		bad("%v", err)
 	}
 	if r.Decode != "" && r.Decode != decodeDebezium {

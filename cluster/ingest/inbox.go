@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
@@ -19,13 +21,13 @@ import (
 type Ledger interface {
 	// Record stores observations (imported events) and dead letters (unreadable items) in one transaction. It reports
 	// which observations were duplicates by event ID, and returns the IDs of the dead letters.
-	Record(ctx context.Context, at time.Time, obs []entropy.Observation, dead []entropy.DeadItem) (known []bool, ids []int64, err error)
-	Events(ctx context.Context, f entropy.LedgerFilter) (entropy.LedgerPage, error)
-	DeadItems(ctx context.Context, after int64, limit int) ([]entropy.DeadItem, error)
-	DeadItem(ctx context.Context, id int64) (entropy.DeadItem, error)
+	Record(ctx context.Context, at time.Time, obs []analysis.Observation, dead []analysis.DeadItem) (known []bool, ids []int64, err error)
+	Events(ctx context.Context, f entropy.LedgerFilter) (analysis.LedgerPage, error)
+	DeadItems(ctx context.Context, after int64, limit int) ([]analysis.DeadItem, error)
+	DeadItem(ctx context.Context, id int64) (analysis.DeadItem, error)
 	// Revive deletes a dead letter and stores the observation recovered from it, in one transaction. If obs is nil, it
 	// only deletes the dead letter.
-	Revive(ctx context.Context, at time.Time, id int64, obs *entropy.Observation) (known bool, err error)
+	Revive(ctx context.Context, at time.Time, id int64, obs *analysis.Observation) (known bool, err error)
 }
 
 // Inbox normalizes external events and stores them in a ledger.
@@ -43,12 +45,12 @@ func NewInbox(rules *Normalizer, ledger Ledger, now func() time.Time) *Inbox {
 }
 
 // Ingest implements [entropy.IngestService].
-func (in *Inbox) Ingest(ctx context.Context, items []json.RawMessage) ([]entropy.IngestResult, error) {
-	return in.IngestFile(ctx, entropy.IngestRequest{Items: items})
+func (in *Inbox) Ingest(ctx context.Context, items []json.RawMessage) ([]analysis.IngestResult, error) {
+	return in.IngestFile(ctx, analysis.IngestRequest{Items: items})
 }
 
 // IngestFile implements [entropy.IngestService].
-func (in *Inbox) IngestFile(ctx context.Context, r entropy.IngestRequest) ([]entropy.IngestResult, error) {
+func (in *Inbox) IngestFile(ctx context.Context, r analysis.IngestRequest) ([]analysis.IngestResult, error) {
 	n := len(r.Items)
 	if n == 0 || n > entropy.MaxIngest {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "the request has %d items; it must have 1 to %d", n, entropy.MaxIngest).
@@ -65,14 +67,14 @@ func (in *Inbox) IngestFile(ctx context.Context, r entropy.IngestRequest) ([]ent
 	if r.DryRun {
 		return in.dryRun(r.Items), nil
 	}
-	return in.take(ctx, "http:"+entropy.PrincipalFrom(ctx).Name, r)
+	return in.take(ctx, "http:"+core.PrincipalFrom(ctx).Name, r)
 }
 
 const maxFile = 1024 // longest file name, in bytes
 
 // Take is like Ingest, but takes an explicit origin and does not limit the number of items.
-func (in *Inbox) Take(ctx context.Context, origin string, items []json.RawMessage) ([]entropy.IngestResult, error) {
-	return in.take(ctx, origin, entropy.IngestRequest{Items: items})
+func (in *Inbox) Take(ctx context.Context, origin string, items []json.RawMessage) ([]analysis.IngestResult, error) {
+	return in.take(ctx, origin, analysis.IngestRequest{Items: items})
 }
 
 // countDuplicates returns, for each item, the number of identical items before it.
@@ -93,27 +95,27 @@ func countDuplicates(items []json.RawMessage) []int {
 	return n
 }
 
-func (in *Inbox) take(ctx context.Context, origin string, r entropy.IngestRequest) ([]entropy.IngestResult, error) {
+func (in *Inbox) take(ctx context.Context, origin string, r analysis.IngestRequest) ([]analysis.IngestResult, error) {
 	if r.Equal == nil {
 		r.Equal = countDuplicates(r.Items)
 	}
-	results := make([]entropy.IngestResult, len(r.Items))
-	obs := make([]entropy.Observation, 0, len(r.Items))
-	var dead []entropy.DeadItem
+	results := make([]analysis.IngestResult, len(r.Items))
+	obs := make([]analysis.Observation, 0, len(r.Items))
+	var dead []analysis.DeadItem
 	var obsAt, deadAt []int
 	var events skim.Reader
 	for i, item := range r.Items {
 		o, kept, err := in.read(&events, &r, i)
 		switch {
 		case err != nil:
-			d := entropy.DeadItem{Origin: origin, Reason: location(&r, i) + err.Error(), Raw: string(cutRaw(item)), Equal: r.Equal[i]}
+			d := analysis.DeadItem{Origin: origin, Reason: location(&r, i) + err.Error(), Raw: string(cutRaw(item)), Equal: r.Equal[i]}
 			if r.Wrong != nil && r.Wrong[i] != "" && item[0] == '"' { // unparsable input is sent as a JSON string
 				_ = json.Unmarshal(item, &d.Raw) // on error, Raw keeps the original bytes
 			}
 			dead, deadAt = append(dead, d), append(deadAt, i)
-			results[i] = entropy.IngestResult{Status: entropy.IngestDead, Reason: err.Error()}
+			results[i] = analysis.IngestResult{Status: analysis.IngestDead, Reason: err.Error()}
 		case !kept:
-			results[i].Status = entropy.IngestDiscarded
+			results[i].Status = analysis.IngestDiscarded
 		default:
 			o.Origin = origin
 			obs, obsAt = append(obs, o), append(obsAt, i)
@@ -136,7 +138,7 @@ func (in *Inbox) take(ctx context.Context, origin string, r entropy.IngestReques
 }
 
 // record stores events and dead letters, as part of an import unless id is 0.
-func (in *Inbox) record(ctx context.Context, id int64, obs []entropy.Observation, dead []entropy.DeadItem) ([]entropy.IngestResult, []int64, error) {
+func (in *Inbox) record(ctx context.Context, id int64, obs []analysis.Observation, dead []analysis.DeadItem) ([]analysis.IngestResult, []int64, error) {
 	if id != 0 {
 		if l, ok := in.ledger.(imports.Recorder); ok {
 			return l.RecordImport(ctx, id, in.now(), obs, dead)
@@ -144,24 +146,24 @@ func (in *Inbox) record(ctx context.Context, id int64, obs []entropy.Observation
 		return nil, nil, entropy.Errorf(entropy.CodeNotFound, "import %d not found", id)
 	}
 	known, letters, err := in.ledger.Record(ctx, in.now(), obs, dead)
-	results := make([]entropy.IngestResult, len(obs))
+	results := make([]analysis.IngestResult, len(obs))
 	for i := range obs {
-		if results[i] = (entropy.IngestResult{ID: obs[i].Event.ID, Status: entropy.IngestAccepted}); i < len(known) && known[i] {
-			results[i].Status = entropy.IngestDuplicate
+		if results[i] = (analysis.IngestResult{ID: obs[i].Event.ID, Status: entropy.IngestAccepted}); i < len(known) && known[i] {
+			results[i].Status = analysis.IngestDuplicate
 		}
 	}
 	return results, letters, err
 }
 
-func (in *Inbox) read(events *skim.Reader, r *entropy.IngestRequest, i int) (entropy.Observation, bool, error) {
+func (in *Inbox) read(events *skim.Reader, r *analysis.IngestRequest, i int) (analysis.Observation, bool, error) {
 	if r.Wrong != nil && r.Wrong[i] != "" {
-		return entropy.Observation{}, false, errors.New(r.Wrong[i])
+		return analysis.Observation{}, false, errors.New(r.Wrong[i])
 	}
 	return in.rules.normalize(events, r.Items[i], r.Equal[i], in.now())
 }
 
 // location returns an item's file and line as a prefix for error messages.
-func location(r *entropy.IngestRequest, i int) string {
+func location(r *analysis.IngestRequest, i int) string {
 	switch {
 	case r.Lines != nil && r.File != "":
 		return fmt.Sprintf("%s, line %d: ", r.File, r.Lines[i])
@@ -174,43 +176,43 @@ func location(r *entropy.IngestRequest, i int) string {
 }
 
 // cutRaw truncates an oversized item for storage as a dead letter.
-func cutRaw(item []byte) []byte { return item[:min(len(item), entropy.MaxObservation)] }
+func cutRaw(item []byte) []byte { return item[:min(len(item), analysis.MaxObservation)] }
 
 // Ledger implements [entropy.IngestService].
-func (in *Inbox) Ledger(ctx context.Context, f entropy.LedgerFilter) (entropy.LedgerPage, error) {
+func (in *Inbox) Ledger(ctx context.Context, f entropy.LedgerFilter) (analysis.LedgerPage, error) {
 	return in.ledger.Events(ctx, f)
 }
 
 // DeadItems implements [entropy.IngestService].
-func (in *Inbox) DeadItems(ctx context.Context, after int64, limit int) ([]entropy.DeadItem, error) {
+func (in *Inbox) DeadItems(ctx context.Context, after int64, limit int) ([]analysis.DeadItem, error) {
 	return in.ledger.DeadItems(ctx, after, limit)
 }
 
 // ReplayDeadItem implements [entropy.IngestService].
-func (in *Inbox) ReplayDeadItem(ctx context.Context, id int64) (entropy.IngestResult, error) {
+func (in *Inbox) ReplayDeadItem(ctx context.Context, id int64) (analysis.IngestResult, error) {
 	d, err := in.ledger.DeadItem(ctx, id)
 	if err != nil {
-		return entropy.IngestResult{}, err
+		return analysis.IngestResult{}, err
 	}
 	o, kept, err := in.rules.NormalizeNext([]byte(d.Raw), d.Equal, in.now())
 	if err != nil { // it remains a dead letter
-		return entropy.IngestResult{ID: fmt.Sprintf("dead:%d", id), Status: entropy.IngestDead, Reason: err.Error()}, nil
+		return analysis.IngestResult{ID: fmt.Sprintf("dead:%d", id), Status: analysis.IngestDead, Reason: err.Error()}, nil
 	}
 	if !kept {
 		_, err := in.ledger.Revive(ctx, in.now(), id, nil)
-		return entropy.IngestResult{Status: entropy.IngestDiscarded}, err
+		return analysis.IngestResult{Status: analysis.IngestDiscarded}, err
 	}
 	if o.Origin = d.Origin; strings.HasPrefix(d.Origin, "nats") { // see TakeEach
-		if dead, err := in.conflicts(ctx, []entropy.Observation{o}, [][]byte{[]byte(d.Raw)}); err != nil {
-			return entropy.IngestResult{}, err
+		if dead, err := in.conflicts(ctx, []analysis.Observation{o}, [][]byte{[]byte(d.Raw)}); err != nil {
+			return analysis.IngestResult{}, err
 		} else if len(dead) > 0 {
-			return entropy.IngestResult{ID: fmt.Sprintf("dead:%d", id), Status: entropy.IngestDead, Reason: dead[0].Reason}, nil
+			return analysis.IngestResult{ID: fmt.Sprintf("dead:%d", id), Status: analysis.IngestDead, Reason: dead[0].Reason}, nil
 		}
 	}
 	known, err := in.ledger.Revive(ctx, in.now(), id, &o)
-	result := entropy.IngestResult{ID: o.Event.ID, Status: entropy.IngestAccepted}
+	result := analysis.IngestResult{ID: o.Event.ID, Status: entropy.IngestAccepted}
 	if known {
-		result.Status = entropy.IngestDuplicate
+		result.Status = analysis.IngestDuplicate
 	}
 	return result, err
 }

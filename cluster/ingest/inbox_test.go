@@ -9,25 +9,26 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 )
 
 // shelf is an in-memory ledger.
 type shelf struct {
-	events []entropy.Observation
-	dead   map[int64]entropy.DeadItem
+	events []analysis.Observation
+	dead   map[int64]analysis.DeadItem
 	fail   error
 }
 
-func (s *shelf) add(o entropy.Observation) (known bool) {
-	known = slices.ContainsFunc(s.events, func(h entropy.Observation) bool { return h.Event.ID == o.Event.ID })
+func (s *shelf) add(o analysis.Observation) (known bool) {
+	known = slices.ContainsFunc(s.events, func(h analysis.Observation) bool { return h.Event.ID == o.Event.ID })
 	if !known {
 		s.events = append(s.events, o)
 	}
 	return known
 }
 
-func (s *shelf) Record(_ context.Context, _ time.Time, obs []entropy.Observation, dead []entropy.DeadItem) (known []bool, ids []int64, err error) {
+func (s *shelf) Record(_ context.Context, _ time.Time, obs []analysis.Observation, dead []analysis.DeadItem) (known []bool, ids []int64, err error) {
 	if s.fail != nil {
 		return nil, nil, s.fail
 	}
@@ -42,22 +43,22 @@ func (s *shelf) Record(_ context.Context, _ time.Time, obs []entropy.Observation
 	return known, ids, nil
 }
 
-func (s *shelf) Events(context.Context, entropy.LedgerFilter) (entropy.LedgerPage, error) {
-	return entropy.LedgerPage{}, nil
+func (s *shelf) Events(context.Context, entropy.LedgerFilter) (analysis.LedgerPage, error) {
+	return analysis.LedgerPage{}, nil
 }
 
-func (s *shelf) DeadItems(context.Context, int64, int) ([]entropy.DeadItem, error) {
+func (s *shelf) DeadItems(context.Context, int64, int) ([]analysis.DeadItem, error) {
 	return nil, nil
 }
 
-func (s *shelf) DeadItem(_ context.Context, id int64) (entropy.DeadItem, error) {
+func (s *shelf) DeadItem(_ context.Context, id int64) (analysis.DeadItem, error) {
 	if d, ok := s.dead[id]; ok {
 		return d, nil
 	}
-	return entropy.DeadItem{}, entropy.Errorf(entropy.CodeNotFound, "none")
+	return analysis.DeadItem{}, entropy.Errorf(entropy.CodeNotFound, "none")
 }
 
-func (s *shelf) Revive(ctx context.Context, _ time.Time, id int64, o *entropy.Observation) (bool, error) {
+func (s *shelf) Revive(ctx context.Context, _ time.Time, id int64, o *analysis.Observation) (bool, error) {
 	if _, err := s.DeadItem(ctx, id); err != nil {
 		return false, err
 	}
@@ -76,7 +77,7 @@ func items(s ...string) (raw []json.RawMessage) {
 // rule matches it.
 func TestInbox(t *testing.T) {
 	ctx := context.Background()
-	ledger := &shelf{dead: make(map[int64]entropy.DeadItem)}
+	ledger := &shelf{dead: make(map[int64]analysis.DeadItem)}
 	noise := ingest.Rule{Name: "noise", Match: map[string]string{"noise": "*"}, Discard: true}
 	in := ingest.NewInbox(normalizer(t, ingest.Config{Rules: []ingest.Rule{noise}}), ledger, time.Now)
 	const env = `{"id":"e1","ts":"2025-08-10T16:42:00Z","event_type":"a","entity_id":"k:1"}`
@@ -84,14 +85,14 @@ func TestInbox(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var status []entropy.IngestStatus
+	var status []analysis.IngestStatus
 	for _, r := range got {
 		status = append(status, r.Status)
 	}
-	if !slices.Equal(status, []entropy.IngestStatus{"accepted", "dead_lettered", "discarded", "duplicate"}) || got[1].ID != "dead:1" || got[1].Reason == "" || got[0].ID != "e1" {
+	if !slices.Equal(status, []analysis.IngestStatus{"accepted", "dead_lettered", "discarded", "duplicate"}) || got[1].ID != "dead:1" || got[1].Reason == "" || got[0].ID != "e1" {
 		t.Fatalf("%+v", got)
 	}
-	if r, err := in.ReplayDeadItem(ctx, 1); err != nil || r.Status != entropy.IngestDead || len(ledger.dead) != 1 {
+	if r, err := in.ReplayDeadItem(ctx, 1); err != nil || r.Status != analysis.IngestDead || len(ledger.dead) != 1 {
 		t.Errorf("still unknown: %+v %v", r, err)
 	}
 	in = ingest.NewInbox(normalizer(t, ingest.Config{Rules: []ingest.Rule{orders}}), ledger, time.Now)

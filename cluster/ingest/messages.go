@@ -6,7 +6,7 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
@@ -15,15 +15,15 @@ import (
 // Identical items are therefore duplicates, as a redelivered message is. The sender gets no result, so an event whose
 // ID belongs to a different event becomes a dead letter.
 func (in *Inbox) TakeEach(ctx context.Context, items iter.Seq2[string, []byte]) error {
-	var obs []entropy.Observation
+	var obs []analysis.Observation
 	var raw [][]byte // the item of each observation
-	var dead []entropy.DeadItem
+	var dead []analysis.DeadItem
 	var events skim.Reader
 	now := in.now()
 	for origin, item := range items {
 		o, kept, err := in.rules.normalize(&events, item, 0, now)
 		if o.Origin = origin; err != nil {
-			dead = append(dead, entropy.DeadItem{Origin: origin, Reason: err.Error(), Raw: string(cutRaw(item))})
+			dead = append(dead, analysis.DeadItem{Origin: origin, Reason: err.Error(), Raw: string(cutRaw(item))})
 		} else if kept {
 			obs, raw = append(obs, o), append(raw, item)
 		}
@@ -55,7 +55,7 @@ func derivedFromContent(id string, item []byte) bool {
 }
 
 // conflicts returns a dead letter for each observation whose ID belongs to a different event. raw holds their items.
-func (in *Inbox) conflicts(ctx context.Context, obs []entropy.Observation, raw [][]byte) (dead []entropy.DeadItem, err error) {
+func (in *Inbox) conflicts(ctx context.Context, obs []analysis.Observation, raw [][]byte) (dead []analysis.DeadItem, err error) {
 	l, ok := in.ledger.(imports.Recorder)
 	if !ok || len(obs) == 0 {
 		return nil, nil
@@ -64,7 +64,7 @@ func (in *Inbox) conflicts(ctx context.Context, obs []entropy.Observation, raw [
 	for i, difference := range differences {
 		if difference != "" {
 			reason := fmt.Sprintf("the id %q belongs to a different event: %s", obs[i].Event.ID, difference)
-			dead = append(dead, entropy.DeadItem{Origin: obs[i].Origin, Reason: reason, Raw: string(raw[i])})
+			dead = append(dead, analysis.DeadItem{Origin: obs[i].Origin, Reason: reason, Raw: string(raw[i])})
 		}
 	}
 	return dead, err

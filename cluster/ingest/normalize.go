@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/cloudevent"
 	"github.com/entropy-fabric/entropy/internal/analysis/openrows"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
@@ -85,18 +87,18 @@ func must[T any](v T, err error) T {
 // Normalize converts an external JSON record into an event for the ledger. The "kept" result is false if a rule
 // discards the record. A CloudEvent needs no matching rule, and its time defaults to the given arrival time. An error
 // explains why the record cannot be converted.
-func (n *Normalizer) Normalize(item []byte, came time.Time) (o entropy.Observation, kept bool, err error) {
+func (n *Normalizer) Normalize(item []byte, came time.Time) (o analysis.Observation, kept bool, err error) {
 	return n.NormalizeNext(item, 0, came)
 }
 
 // NormalizeNext is like Normalize for a repeated item; the "equal" argument is the number of identical items before it.
 // If the item has no ID, each repetition becomes a distinct event.
-func (n *Normalizer) NormalizeNext(item []byte, equal int, came time.Time) (o entropy.Observation, kept bool, err error) {
+func (n *Normalizer) NormalizeNext(item []byte, equal int, came time.Time) (o analysis.Observation, kept bool, err error) {
 	return n.normalize(nil, item, equal, came)
 }
 
 // normalize implements NormalizeNext. The event may share its tags and source with other events that r has read.
-func (n *Normalizer) normalize(r *skim.Reader, item []byte, equal int, came time.Time) (o entropy.Observation, kept bool, err error) {
+func (n *Normalizer) normalize(r *skim.Reader, item []byte, equal int, came time.Time) (o analysis.Observation, kept bool, err error) {
 	if len(n.rules) == 0 && n.readPlain(r, &o, item, equal) {
 		return o, true, nil
 	}
@@ -104,7 +106,7 @@ func (n *Normalizer) normalize(r *skim.Reader, item []byte, equal int, came time
 }
 
 // readDocument is the general path of normalize, which handles any item.
-func (n *Normalizer) readDocument(item []byte, equal int, came time.Time) (o entropy.Observation, kept bool, err error) {
+func (n *Normalizer) readDocument(item []byte, equal int, came time.Time) (o analysis.Observation, kept bool, err error) {
 	doc, err := decode(item)
 	if err != nil {
 		return o, false, err
@@ -161,8 +163,8 @@ func (n *Normalizer) ruleFor(doc map[string]any, item []byte) (*rule, map[string
 
 // decode reads one JSON object, or null, and nothing else.
 func decode(item []byte) (map[string]any, error) {
-	if len(item) > entropy.MaxObservation {
-		return nil, fmt.Errorf("it has %d bytes, at most %d are allowed", len(item), entropy.MaxObservation)
+	if len(item) > analysis.MaxObservation {
+		return nil, fmt.Errorf("it has %d bytes, at most %d are allowed", len(item), analysis.MaxObservation)
 	}
 	if err := strictjson.Check(item); err != nil {
 		if f, ok := errors.AsType[*strictjson.Fault](err); ok && f.Path == "" {
@@ -379,7 +381,7 @@ func (n *Normalizer) tag(name, value string) string {
 
 // finish validates an envelope document and converts it into an observation. A missing ID is derived from the item's
 // bytes and the number of identical items before it.
-func (n *Normalizer) finish(doc map[string]any, style *when.Style, item []byte, equal int) (o entropy.Observation, kept bool, err error) {
+func (n *Normalizer) finish(doc map[string]any, style *when.Style, item []byte, equal int) (o analysis.Observation, kept bool, err error) {
 	for _, ours := range []string{"seq", "version"} { // journal positions do not apply to external events
 		delete(doc, ours)
 	}
@@ -443,7 +445,7 @@ const (
 
 func check(e *entropy.Event) error {
 	if e.ID != "" {
-		if err := entropy.ValidateID("id", e.ID); err != nil {
+		if err := core.ValidateID("id", e.ID); err != nil {
 			return err
 		}
 	}

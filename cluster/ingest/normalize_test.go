@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 )
 
@@ -128,7 +129,7 @@ func TestNotUnderstood(t *testing.T) {
 		env(`"ts":"2025-08-10T16:42:00Z",=>`): "ts is missing", env(`"x"=>"entropy"`): "own events cannot be imported", env(`"attrs":{}=>"attrs":[]`): "attrs is not an object",
 		env(`"tags":{}=>"tags":{"a":"` + strings.Repeat("x", 300) + `"}`): "the tag", env(`"tags":{}=>"id":"../x"`): "id",
 		env(`"a"=>"` + strings.Repeat("x", 300) + `"`): "event_type", env(`2025=>0001`): "year",
-		`{"x":"` + strings.Repeat("y", entropy.MaxObservation) + `"}`: "bytes", strings.Repeat("[", 20_000): "not a JSON object",
+		`{"x":"` + strings.Repeat("y", analysis.MaxObservation) + `"}`: "bytes", strings.Repeat("[", 20_000): "not a JSON object",
 	} {
 		if _, kept, err := n.Normalize([]byte(in), came); kept || err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.80s: %v, want %q", in, err, want)

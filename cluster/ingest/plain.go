@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
@@ -19,8 +20,8 @@ type member struct{ name, value []byte }
 
 // readPlain parses an item that is already in Entropy's event format into o, and reports whether it succeeded. It is
 // used only if no rules are configured.
-func (n *Normalizer) readPlain(r *skim.Reader, o *entropy.Observation, item []byte, equal int) bool {
-	if len(item) > entropy.MaxObservation || !verbatim(item) {
+func (n *Normalizer) readPlain(r *skim.Reader, o *analysis.Observation, item []byte, equal int) bool {
+	if len(item) > analysis.MaxObservation || !verbatim(item) {
 		return false
 	}
 	members, ok := sortedMembers(make([]member, 0, 16), item)

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
@@ -31,7 +31,7 @@ func sameAsDocument(t *testing.T, item []byte) {
 
 func TestPlain(t *testing.T) {
 	t.Parallel()
-	if !must(New(Config{})).readPlain(nil, new(entropy.Observation), []byte(envelope), 0) {
+	if !must(New(Config{})).readPlain(nil, new(analysis.Observation), []byte(envelope), 0) {
 		t.Error("a plain item was declined")
 	}
 	for i := range len(envelope) {

@@ -11,6 +11,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 func describe(name, help string, labels ...string) *prometheus.Desc {
@@ -85,7 +87,7 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	for _, s := range entropy.States {
 		gauge(c.jobs, float64(st.Jobs[s]), string(s))
 	}
-	for _, s := range []entropy.WorkerState{entropy.WorkerAlive, entropy.WorkerLost, entropy.WorkerLeft} {
+	for _, s := range []jobs.WorkerState{jobs.WorkerAlive, jobs.WorkerLost, jobs.WorkerLeft} {
 		gauge(c.workers, float64(st.Workers[string(s)]), string(s))
 	}
 	gauge(c.seq, float64(st.Seq))
@@ -93,7 +95,7 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(c.started, float64(st.StartedAt.UnixMilli())/1000)
 	gauge(c.readOnly, map[bool]float64{true: 1}[st.ReadOnly])
 	gauge(c.alarms, float64(len(st.Alarms)))
-	b := cmp.Or(st.Backup, new(entropy.BackupStatus))
+	b := cmp.Or(st.Backup, new(service.BackupStatus))
 	gauge(c.backupVerified, unixOrZero(b.VerifiedAt))
 	gauge(c.backupScrubbed, unixOrZero(b.ScrubbedAt))
 	gauge(c.backupInterval, b.Interval.D().Seconds())

@@ -22,6 +22,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/internal/rights"
 	"github.com/entropy-fabric/entropy/internal/settings/vaultref"
@@ -29,8 +32,8 @@ import (
 
 // Journal is the part of the event journal that the vault uses.
 type Journal interface {
-	Append(ctx context.Context, changes ...entropy.Change) (entropy.Position, error)
-	Documents(ctx context.Context, kind string, f func(entropy.Document) error) error
+	Append(ctx context.Context, changes ...core.Change) (entropy.Position, error)
+	Documents(ctx context.Context, kind string, f func(core.Document) error) error
 }
 
 // Config configures a [Vault]. All fields except Now and JobToken are required.
@@ -50,7 +53,7 @@ type Config struct {
 type Vault struct {
 	Config
 	mu   sync.Mutex // held while a change is journaled, which is acceptable because changes are rare
-	kept map[string]*entropy.Secret
+	kept map[string]*auth.Secret
 }
 
 // Open loads the secrets' metadata from the journal, and deletes value files that a crash left orphaned.
@@ -58,13 +61,13 @@ func Open(ctx context.Context, conf Config) (*Vault, error) {
 	if conf.Now == nil {
 		conf.Now = time.Now
 	}
-	v := &Vault{Config: conf, kept: map[string]*entropy.Secret{}}
+	v := &Vault{Config: conf, kept: map[string]*auth.Secret{}}
 	if err := os.MkdirAll(v.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("make the directory of secrets: %w", err)
 	}
 	used := map[string]bool{}
-	err := v.Journal.Documents(ctx, entropy.KindSecret, func(d entropy.Document) error {
-		s := d.(*entropy.Secret)
+	err := v.Journal.Documents(ctx, auth.KindSecret, func(d core.Document) error {
+		s := d.(*auth.Secret)
 		v.kept[s.Tenant+"/"+s.Name] = s
 		used[s.File] = true
 		return nil
@@ -97,42 +100,42 @@ func (v *Vault) discard(file string) {
 // tenantOf returns the given tenant or, if it is empty, the default tenant of the caller's jobs. It fails if the caller
 // may not access that tenant.
 func tenantOf(ctx context.Context, tenant string) (string, error) {
-	who := entropy.PrincipalFrom(ctx)
-	tenant = cmp.Or(tenant, who.Within(), entropy.DefaultTenant)
+	who := core.PrincipalFrom(ctx)
+	tenant = cmp.Or(tenant, who.Within(), jobs.DefaultTenant)
 	if err := rights.CheckSecrets(who, tenant); err != nil {
 		return "", err
 	}
 	if tenant == vaultref.Tenant {
 		return tenant, nil
 	}
-	return tenant, entropy.ValidateID("tenant", tenant)
+	return tenant, core.ValidateID("tenant", tenant)
 }
 
 // Set creates or replaces a secret. An empty to.Tenant means the caller's tenant.
-func (v *Vault) Set(ctx context.Context, name string, to entropy.SecretValue) (entropy.SecretInfo, error) {
+func (v *Vault) Set(ctx context.Context, name string, to auth.SecretValue) (auth.SecretInfo, error) {
 	tenant, err := tenantOf(ctx, to.Tenant)
 	if err == nil {
-		err = entropy.ValidateID("secret", name)
+		err = core.ValidateID("secret", name)
 	}
-	value, invalid := entropy.SecretText(to.Value)
+	value, invalid := auth.SecretText(to.Value)
 	if err := cmp.Or(err, invalid); err != nil {
-		return entropy.SecretInfo{}, err
+		return auth.SecretInfo{}, err
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	old := v.kept[tenant+"/"+name]
 	if old == nil || old.File == "" {
-		if v.count(tenant) >= entropy.MaxTenantSecrets {
-			return entropy.SecretInfo{}, entropy.Errorf(entropy.CodeOverloaded, "tenant %s has reached its limit of %d secrets", tenant, entropy.MaxTenantSecrets).
+		if v.count(tenant) >= jobs.MaxTenantSecrets {
+			return auth.SecretInfo{}, entropy.Errorf(entropy.CodeOverloaded, "tenant %s has reached its limit of %d secrets", tenant, jobs.MaxTenantSecrets).
 				WithHint("list them with entropy secret ls, and remove those that are not needed")
 		}
 	}
 	file := entropy.NewID()
 	if err := identity.WriteSecretFile(filepath.Join(v.Dir, file), v.Sealer.Seal(sealName(tenant, name, file), value)); err != nil {
 		if errors.Is(err, syscall.ENOSPC) {
-			return entropy.SecretInfo{}, entropy.Errorf(entropy.CodeDiskFull, "the control plane's disk is full; nothing was recorded")
+			return auth.SecretInfo{}, entropy.Errorf(entropy.CodeDiskFull, "the control plane's disk is full; nothing was recorded")
 		}
-		return entropy.SecretInfo{}, err
+		return auth.SecretInfo{}, err
 	}
 	return v.change(ctx, tenant, name, file)
 }
@@ -152,12 +155,12 @@ func (v *Vault) count(tenant string) (n int) {
 
 // change records in the journal which file now holds a secret's value, and deletes the previous file. An empty file
 // name removes the secret. The caller holds the lock.
-func (v *Vault) change(ctx context.Context, tenant, name, file string) (entropy.SecretInfo, error) {
+func (v *Vault) change(ctx context.Context, tenant, name, file string) (auth.SecretInfo, error) {
 	old := v.kept[tenant+"/"+name]
 	if old == nil {
-		old = &entropy.Secret{Tenant: tenant, Name: name}
+		old = &auth.Secret{Tenant: tenant, Name: name}
 	}
-	change, err := old.Set(file, entropy.PrincipalFrom(ctx).String(), v.Now())
+	change, err := old.Set(file, core.PrincipalFrom(ctx).String(), v.Now())
 	if err == nil {
 		_, err = v.Journal.Append(context.WithoutCancel(ctx), change)
 	}
@@ -165,27 +168,27 @@ func (v *Vault) change(ctx context.Context, tenant, name, file string) (entropy.
 		if entropy.ErrorCode(err) != entropy.CodeUnknown { // after CodeUnknown the change may have been journaled, so leave the file for Open to check
 			v.discard(file)
 		}
-		return entropy.SecretInfo{}, err
+		return auth.SecretInfo{}, err
 	}
-	v.kept[tenant+"/"+name] = change.State.(*entropy.Secret)
+	v.kept[tenant+"/"+name] = change.State.(*auth.Secret)
 	v.discard(old.File)
 	return info(v.kept[tenant+"/"+name]), nil
 }
 
-func info(s *entropy.Secret) entropy.SecretInfo {
-	return entropy.SecretInfo{Tenant: s.Tenant, Name: s.Name, SetBy: s.SetBy, SetAt: s.SetAt}
+func info(s *auth.Secret) auth.SecretInfo {
+	return auth.SecretInfo{Tenant: s.Tenant, Name: s.Name, SetBy: s.SetBy, SetAt: s.SetAt}
 }
 
 // Remove deletes a secret. It fails with CodeNotFound if the secret does not exist.
-func (v *Vault) Remove(ctx context.Context, name, tenant string) (entropy.SecretInfo, error) {
+func (v *Vault) Remove(ctx context.Context, name, tenant string) (auth.SecretInfo, error) {
 	tenant, err := tenantOf(ctx, tenant)
 	if err != nil {
-		return entropy.SecretInfo{}, err
+		return auth.SecretInfo{}, err
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if err := v.missing(tenant, name); err != nil {
-		return entropy.SecretInfo{}, err
+		return auth.SecretInfo{}, err
 	}
 	return v.change(ctx, tenant, name, "")
 }
@@ -200,17 +203,17 @@ func (v *Vault) missing(tenant, name string) error {
 }
 
 // List returns the secrets that the caller may access, sorted by tenant and name.
-func (v *Vault) List(ctx context.Context) []entropy.SecretInfo {
-	who := entropy.PrincipalFrom(ctx)
+func (v *Vault) List(ctx context.Context) []auth.SecretInfo {
+	who := core.PrincipalFrom(ctx)
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	list := []entropy.SecretInfo{}
+	list := []auth.SecretInfo{}
 	for _, s := range v.kept {
 		if s.File != "" && rights.CheckSecrets(who, s.Tenant) == nil {
 			list = append(list, info(s))
 		}
 	}
-	slices.SortFunc(list, func(a, b entropy.SecretInfo) int {
+	slices.SortFunc(list, func(a, b auth.SecretInfo) int {
 		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Name, b.Name))
 	})
 	return list
@@ -221,7 +224,7 @@ func (v *Vault) List(ctx context.Context) []entropy.SecretInfo {
 func names(spec *entropy.JobSpec) map[string]string {
 	kept := map[string]string{}
 	for variable, ref := range spec.Secrets {
-		if !strings.HasPrefix(ref, entropy.SecretFile) {
+		if !strings.HasPrefix(ref, jobs.SecretFile) {
 			kept[variable] = ref
 		}
 	}
@@ -234,7 +237,7 @@ func (v *Vault) Check(ctx context.Context, spec *entropy.JobSpec) error {
 	if len(kept) == 0 {
 		return nil
 	}
-	tenant, err := tenantOf(ctx, cmp.Or(spec.Tenant, entropy.DefaultTenant))
+	tenant, err := tenantOf(ctx, cmp.Or(spec.Tenant, jobs.DefaultTenant))
 	if err != nil {
 		return err
 	}
@@ -248,14 +251,14 @@ func (v *Vault) Check(ctx context.Context, spec *entropy.JobSpec) error {
 	return nil
 }
 
-// JobSecrets implements [entropy.SecretWorkerService]. It decrypts the secrets of a job that the calling worker is about
+// JobSecrets implements [service.SecretWorkerService]. It decrypts the secrets of a job that the calling worker is about
 // to start.
-func (v *Vault) JobSecrets(ctx context.Context, held entropy.Held) (entropy.SecretValues, error) {
-	none, who := entropy.SecretValues{}, entropy.PrincipalFrom(ctx)
-	attempt := entropy.Principal{Role: entropy.RoleJob, Name: string(held.JobID), Token: string(held.AssignmentID)}
-	j, err := v.Job(entropy.WithPrincipal(ctx, attempt), held.JobID) // the control plane has an actor's job in memory for its attempt
+func (v *Vault) JobSecrets(ctx context.Context, held entropy.Held) (auth.SecretValues, error) {
+	none, who := auth.SecretValues{}, core.PrincipalFrom(ctx)
+	attempt := core.Principal{Role: core.RoleJob, Name: string(held.JobID), Token: string(held.AssignmentID)}
+	j, err := v.Job(core.WithPrincipal(ctx, attempt), held.JobID) // the control plane has an actor's job in memory for its attempt
 	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil &&
-		(who.Role != entropy.RoleWorker || !j.Holds(held.AssignmentID) || string(j.Holder(held.AssignmentID)) != who.Name) {
+		(who.Role != core.RoleWorker || !j.Holds(held.AssignmentID) || string(j.Holder(held.AssignmentID)) != who.Name) {
 		return none, entropy.Errorf(entropy.CodeSuperseded, "the worker %.64s does not hold the assignment %.64s", who.Name, held.AssignmentID)
 	}
 	if err != nil {
@@ -267,7 +270,7 @@ func (v *Vault) JobSecrets(ctx context.Context, held entropy.Held) (entropy.Secr
 		if err != nil {
 			return none, err
 		}
-		values[entropy.EnvToken] = []byte(token)
+		values[jobs.EnvToken] = []byte(token)
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -279,7 +282,7 @@ func (v *Vault) JobSecrets(ctx context.Context, held entropy.Held) (entropy.Secr
 			return none, err
 		}
 	}
-	return entropy.SecretValues{Values: values}, nil
+	return auth.SecretValues{Values: values}, nil
 }
 
 // UsedBy returns the values of a job's secrets, so that they can be removed from its output. It reports false if some
@@ -321,7 +324,7 @@ func (v *Vault) ClusterSecret(name string) (string, error) {
 }
 
 // open returns the value of a secret.
-func (v *Vault) open(s *entropy.Secret) ([]byte, error) {
+func (v *Vault) open(s *auth.Secret) ([]byte, error) {
 	sealed, err := os.ReadFile(filepath.Join(v.Dir, s.File))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, entropy.Errorf(entropy.CodeNotFound, "the value of secret %s of tenant %s is missing from the control plane's disk", s.Name, s.Tenant).

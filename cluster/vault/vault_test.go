@@ -10,23 +10,26 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/cluster/vault"
 )
 
 // journal is an in-memory journal that holds events and the secret records built from them.
 type journal struct {
-	docs   map[string]*entropy.Secret
+	docs   map[string]*auth.Secret
 	events []entropy.Event
 	err    error // if not nil, every append fails with this error
 }
 
-func (j *journal) Append(_ context.Context, changes ...entropy.Change) (entropy.Position, error) {
+func (j *journal) Append(_ context.Context, changes ...core.Change) (entropy.Position, error) {
 	if j.err != nil {
 		return entropy.Position{}, j.err
 	}
 	for _, c := range changes {
-		s := c.State.(*entropy.Secret)
+		s := c.State.(*auth.Secret)
 		if old := j.docs[c.Entity]; old != nil && old.Version != c.Expected {
 			return entropy.Position{}, entropy.Errorf(entropy.CodeConflict, "version %d is not %d", c.Expected, old.Version)
 		}
@@ -35,7 +38,7 @@ func (j *journal) Append(_ context.Context, changes ...entropy.Change) (entropy.
 	return entropy.Position{}, nil
 }
 
-func (j *journal) Documents(_ context.Context, _ string, f func(entropy.Document) error) error {
+func (j *journal) Documents(_ context.Context, _ string, f func(core.Document) error) error {
 	for _, s := range j.docs {
 		c := *s
 		if err := f(&c); err != nil {
@@ -56,7 +59,7 @@ type bench struct {
 
 func newBench(t *testing.T) *bench {
 	t.Helper()
-	b := &bench{t: t, dir: t.TempDir(), journal: &journal{docs: map[string]*entropy.Secret{}}, jobs: map[entropy.JobID]*entropy.Job{}}
+	b := &bench{t: t, dir: t.TempDir(), journal: &journal{docs: map[string]*auth.Secret{}}, jobs: map[entropy.JobID]*entropy.Job{}}
 	b.open()
 	return b
 }
@@ -103,22 +106,22 @@ func (b *bench) files() (names []string, content []byte) {
 
 func (b *bench) set(ctx context.Context, name, value string) {
 	b.t.Helper()
-	if _, err := b.Set(ctx, name, entropy.SecretValue{Value: []byte(value)}); err != nil {
+	if _, err := b.Set(ctx, name, auth.SecretValue{Value: []byte(value)}); err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-func as(t *testing.T, level entropy.Role, name, tenant string) context.Context {
-	return entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RolePerson, Level: level, Name: name, Tenant: tenant})
+func as(t *testing.T, level core.Role, name, tenant string) context.Context {
+	return core.WithPrincipal(t.Context(), core.Principal{Role: core.RolePerson, Level: level, Name: name, Tenant: tenant})
 }
 
 func worker(t *testing.T, name string) context.Context {
-	return entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleWorker, Name: name})
+	return core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleWorker, Name: name})
 }
 
 // run creates a job of the given tenant that uses the given secrets, and assigns it to the worker.
 func (b *bench) run(id entropy.JobID, tenant, worker string, secrets map[string]string) entropy.Held {
-	b.jobs[id] = &entropy.Job{ID: id, State: entropy.Assigned, Spec: entropy.JobSpec{Tenant: tenant, Secrets: secrets}, Lease: &entropy.Lease{AssignmentID: "a-" + entropy.AssignmentID(id), WorkerID: entropy.WorkerID(worker)}}
+	b.jobs[id] = &entropy.Job{ID: id, State: entropy.Assigned, Spec: entropy.JobSpec{Tenant: tenant, Secrets: secrets}, Lease: &jobs.Lease{AssignmentID: "a-" + entropy.AssignmentID(id), WorkerID: entropy.WorkerID(worker)}}
 	return entropy.Held{JobID: id, AssignmentID: "a-" + entropy.AssignmentID(id)}
 }
 
@@ -133,7 +136,7 @@ func code(t *testing.T, what string, err error, want entropy.Code) {
 // replaced or removed.
 func TestSealed(t *testing.T) {
 	b := newBench(t)
-	ann := as(t, entropy.RoleUser, "ann", "blue")
+	ann := as(t, core.RoleUser, "ann", "blue")
 	value := "line one\nline \xff\xfe two"
 	b.set(ann, "hf", "the first")
 	first, _ := b.files()
@@ -175,7 +178,7 @@ func TestSealed(t *testing.T) {
 // proves S-1, S-5: callers can access only the secrets of tenants for which they are authorized.
 func TestTenantsOfSecrets(t *testing.T) {
 	b := newBench(t)
-	ann, bob, oda, root := as(t, entropy.RoleUser, "ann", "blue"), as(t, entropy.RoleUser, "bob", "red"), as(t, entropy.RoleOperator, "oda", "oda"), as(t, entropy.RoleAdmin, "root", "root")
+	ann, bob, oda, root := as(t, core.RoleUser, "ann", "blue"), as(t, core.RoleUser, "bob", "red"), as(t, core.RoleOperator, "oda", "oda"), as(t, core.RoleAdmin, "root", "root")
 	b.set(ann, "hf", "of blue")
 	b.set(oda, "hf", "of all")
 	for what, c := range map[string]struct {
@@ -201,20 +204,20 @@ func TestTenantsOfSecrets(t *testing.T) {
 	code(t, "bob removes what he does not have", err, entropy.CodeNotFound)
 	_, err = b.Remove(bob, "hf", "blue")
 	code(t, "bob removes ann's", err, entropy.CodeForbidden)
-	_, err = b.Set(oda, "hf", entropy.SecretValue{Tenant: "blue", Value: []byte("x")})
+	_, err = b.Set(oda, "hf", auth.SecretValue{Tenant: "blue", Value: []byte("x")})
 	code(t, "oda changes ann's", err, entropy.CodeForbidden)
 }
 
 // proves S-5: secret values are sent only to the worker that holds the job's assignment, and only while it holds it.
 func TestOnlyForTheAssignment(t *testing.T) {
 	b := newBench(t)
-	b.set(as(t, entropy.RoleUser, "ann", "blue"), "hf", "v")
+	b.set(as(t, core.RoleUser, "ann", "blue"), "hf", "v")
 	held := b.run("j", "blue", "w", map[string]string{"T": "hf"})
 	other := held
 	other.AssignmentID = "another"
 	for what, ask := range map[string]func() error{
 		"another worker":     func() error { _, err := b.JobSecrets(worker(t, "x"), held); return err },
-		"a person":           func() error { _, err := b.JobSecrets(as(t, entropy.RoleAdmin, "w", "w"), held); return err },
+		"a person":           func() error { _, err := b.JobSecrets(as(t, core.RoleAdmin, "w", "w"), held); return err },
 		"another assignment": func() error { _, err := b.JobSecrets(worker(t, "w"), other); return err },
 		"an unknown job":     func() error { _, err := b.JobSecrets(worker(t, "w"), entropy.Held{JobID: "k"}); return err },
 	} {
@@ -228,10 +231,10 @@ func TestOnlyForTheAssignment(t *testing.T) {
 // proves S-5, J-16: each member of a multi-node job can read the values with its own assignment, until that assignment ends.
 func TestForEveryMember(t *testing.T) {
 	b := newBench(t)
-	b.set(as(t, entropy.RoleUser, "ann", "blue"), "hf", "v")
+	b.set(as(t, core.RoleUser, "ann", "blue"), "hf", "v")
 	first := b.run("j", "blue", "w", map[string]string{"T": "hf"})
-	second := entropy.Held{JobID: "j", AssignmentID: entropy.MemberAssignment(first.AssignmentID, 1)}
-	members := []entropy.JobMember{{AssignmentID: first.AssignmentID, WorkerID: "w"}, {AssignmentID: second.AssignmentID, WorkerID: "x"}}
+	second := entropy.Held{JobID: "j", AssignmentID: jobs.MemberAssignment(first.AssignmentID, 1)}
+	members := []jobs.JobMember{{AssignmentID: first.AssignmentID, WorkerID: "w"}, {AssignmentID: second.AssignmentID, WorkerID: "x"}}
 	j := b.jobs["j"]
 	j.Spec.Nodes, j.Attempts = &entropy.Nodes{Most: 2}, []entropy.Attempt{{AssignmentID: first.AssignmentID, Members: members}}
 	if _, err := b.JobSecrets(worker(t, "x"), second); err != nil {
@@ -248,9 +251,9 @@ func TestForEveryMember(t *testing.T) {
 // swapped or deleted.
 func TestTroubleWithTheDisk(t *testing.T) {
 	b := newBench(t)
-	ann := as(t, entropy.RoleUser, "ann", "blue")
+	ann := as(t, core.RoleUser, "ann", "blue")
 	b.journal.err = entropy.Errorf(entropy.CodeDiskFull, "full")
-	_, err := b.Set(ann, "one", entropy.SecretValue{Value: []byte("x")})
+	_, err := b.Set(ann, "one", auth.SecretValue{Value: []byte("x")})
 	code(t, "a full disk", err, entropy.CodeDiskFull)
 	if names, _ := b.files(); len(names) != 0 || len(b.List(ann)) != 0 {
 		t.Errorf("what was not recorded left %q", names)
@@ -275,13 +278,13 @@ func TestTroubleWithTheDisk(t *testing.T) {
 	}
 	_, err = b.JobSecrets(worker(t, "w"), held)
 	code(t, "a value that is gone", err, entropy.CodeNotFound)
-	for _, bad := range []entropy.SecretValue{{}, {Value: []byte("\n")}, {Value: []byte("a\x00")}, {Value: []byte("x"), Tenant: "no spaces"}} {
+	for _, bad := range []auth.SecretValue{{}, {Value: []byte("\n")}, {Value: []byte("a\x00")}, {Value: []byte("x"), Tenant: "no spaces"}} {
 		if _, err := b.Set(t.Context(), "n", bad); entropy.ErrorCode(err) != entropy.CodeInvalid {
 			t.Errorf("%+v: %v", bad, err)
 		}
 	}
 	for _, name := range []string{"", "a/b", "..", "a b", "\x00", strings.Repeat("n", 65)} {
-		if _, err := b.Set(ann, name, entropy.SecretValue{Value: []byte("x")}); entropy.ErrorCode(err) != entropy.CodeInvalid {
+		if _, err := b.Set(ann, name, auth.SecretValue{Value: []byte("x")}); entropy.ErrorCode(err) != entropy.CodeInvalid {
 			t.Errorf("%q: %v", name, err)
 		}
 	}
@@ -290,7 +293,7 @@ func TestTroubleWithTheDisk(t *testing.T) {
 // A worker fetches a pool's secrets with any of its calls, which may be a grant that has not started.
 func TestForAWaitingGrant(t *testing.T) {
 	b := newBench(t)
-	b.set(as(t, entropy.RoleUser, "ann", "blue"), "hf", "v")
+	b.set(as(t, core.RoleUser, "ann", "blue"), "hf", "v")
 	held := b.run("j", "blue", "w", map[string]string{"T": "hf"})
 	b.jobs["j"].Lease.Grant.Slots = 1
 	if got, err := b.JobSecrets(worker(t, "w"), held); err != nil || string(got.Values["T"]) != "v" {

@@ -7,31 +7,32 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // counted is a fake control plane that returns action statistics.
 type counted struct {
 	*fakeService
-	all   []entropy.ActionStats
-	asked entropy.ActionStatsFilter
-	steps entropy.StepFilter
+	all   []analysis.ActionStats
+	asked analysis.ActionStatsFilter
+	steps analysis.StepFilter
 }
 
-func (c *counted) ActionStats(_ context.Context, f entropy.ActionStatsFilter) ([]entropy.ActionStats, error) {
+func (c *counted) ActionStats(_ context.Context, f analysis.ActionStatsFilter) ([]analysis.ActionStats, error) {
 	c.asked = f
 	return c.all, nil
 }
 
-func (c *counted) Steps(_ context.Context, f entropy.StepFilter) ([]entropy.StepCounts, error) {
+func (c *counted) Steps(_ context.Context, f analysis.StepFilter) ([]analysis.StepCounts, error) {
 	c.steps = f
-	return []entropy.StepCounts{{Entity: "order:7", Step: "pack", N: 9, Timed: 8, Histogram: []entropy.BucketCount{{Bucket: 3, N: 8}}, Entropy: 1.234, Variance: 0.04, Windows: 2, Median: 1.5, Scale: 0.25},
-		{Entity: "job:*", Step: "job.started", N: 4, Histogram: []entropy.BucketCount{}}}, nil
+	return []analysis.StepCounts{{Entity: "order:7", Step: "pack", N: 9, Timed: 8, Histogram: []analysis.BucketCount{{Bucket: 3, N: 8}}, Entropy: 1.234, Variance: 0.04, Windows: 2, Median: 1.5, Scale: 0.25},
+		{Entity: "job:*", Step: "job.started", N: 4, Histogram: []analysis.BucketCount{}}}, nil
 }
 
-func (c *counted) Transitions(_ context.Context, f entropy.StepFilter) ([]entropy.TransitionCount, error) {
+func (c *counted) Transitions(_ context.Context, f analysis.StepFilter) ([]analysis.TransitionCount, error) {
 	c.steps = f
-	return []entropy.TransitionCount{{Entity: "order:7", From: "pick", To: "pack", N: 5}}, nil
+	return []analysis.TransitionCount{{Entity: "order:7", From: "pick", To: "pack", N: 5}}, nil
 }
 
 // proves E-2, E-6: step statistics are shown with their uncertainty.
@@ -61,10 +62,10 @@ func TestLedgerSteps(t *testing.T) {
 func TestActionsStats(t *testing.T) {
 	b := newBench(t)
 	rate, mtta, mttr := 0.75, 0.0424, 3723.4
-	c := &counted{fakeService: b.service, all: []entropy.ActionStats{
-		{Command: "notify", Requested: 2, Open: 2, Errors: []entropy.ActionErrors{}},
+	c := &counted{fakeService: b.service, all: []analysis.ActionStats{
+		{Command: "notify", Requested: 2, Open: 2, Errors: []analysis.ActionErrors{}},
 		{Command: "restart_job", Tenant: "foo", Requested: 5, Succeeded: 3, Failed: 1, Open: 1, Retries: 2, Accepted: 4, Resolved: 1, SuccessRate: &rate, MTTA: &mtta, MTTR: &mttr, Recovery: new(7200.0),
-			Errors: []entropy.ActionErrors{{Kind: "timeout", N: 2}, {Kind: "evil\x1b[31m", N: 1}}},
+			Errors: []analysis.ActionErrors{{Kind: "timeout", N: 2}, {Kind: "evil\x1b[31m", N: 1}}},
 	}}
 	b.app.Dial = func(entropy.ClientConfig) (cli.Client, error) { return c, nil }
 	if code := b.run("actions", "stats", "--command", "x", "--tenant", "y", "--from", "2026-01-31T16:42:00Z", "--to", "2026-01-31T16:42:00Z"); code != 0 {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // proves A-2, A-4, A-5, A-7: every command about actions and dead letters does what
@@ -19,7 +20,7 @@ func TestActionCommands(t *testing.T) {
 	if err := os.WriteFile(envelope, []byte(`{"event_type":"action.requested","idempotency_key":"k","future":1,"attrs":{"command":"from_file"}}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b.service.events = []entropy.EventPage{{Events: []entropy.Event{{Type: entropy.ActionCanceledType,
+	b.service.events = []entropy.EventPage{{Events: []entropy.Event{{Type: actions.ActionCanceledType,
 		Attrs: []byte(`{"attempt":2,"principal":"admin:x","reason":"final","message":"enough"}`)}}}, {}}
 	for _, c := range []struct {
 		args string

@@ -5,13 +5,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // Tokens returns one token that gives access to the NATS message bus and two that do not.
-func (f *fakeService) Tokens(context.Context) ([]entropy.TokenInfo, error) {
-	return []entropy.TokenInfo{{ID: "1", Role: entropy.RoleViewer, Name: "screen", State: entropy.TokenActive},
-		{ID: "2", Role: entropy.RoleViewer, Name: "gone", State: entropy.TokenRevoked}, {ID: "3", Role: entropy.RoleAdmin, State: entropy.TokenActive}}, nil
+func (f *fakeService) Tokens(context.Context) ([]auth.TokenInfo, error) {
+	return []auth.TokenInfo{{ID: "1", Role: core.RoleViewer, Name: "screen", State: auth.TokenActive},
+		{ID: "2", Role: core.RoleViewer, Name: "gone", State: auth.TokenRevoked}, {ID: "3", Role: core.RoleAdmin, State: auth.TokenActive}}, nil
 }
 
 // proves I-4: the command prints NATS accounts for users that are given as arguments or have a token, and rejects

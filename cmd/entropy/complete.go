@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
 )
@@ -143,9 +144,9 @@ func scheduleNames(ctx context.Context, s cli.Client, _ string) (all []string, e
 
 func queueNames(ctx context.Context, s cli.Client, _ string) ([]string, error) {
 	p, err := s.Policy(ctx)
-	all := []string{entropy.DefaultQueue}
+	all := []string{jobs.DefaultQueue}
 	for name := range p.Queues {
-		if name != entropy.DefaultQueue {
+		if name != jobs.DefaultQueue {
 			all = append(all, name)
 		}
 	}

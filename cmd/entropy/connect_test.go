@@ -6,7 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
 
@@ -50,7 +51,7 @@ func TestWhereTheServerAndTheTokenComeFrom(t *testing.T) {
 
 func madeToken(t *testing.T) string {
 	t.Helper()
-	token, _, err := identity.New(entropy.RoleAdmin)
+	token, _, err := identity.New(core.RoleAdmin)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +61,7 @@ func madeToken(t *testing.T) string {
 // proves S-2: a truncated token is detected before anything is sent, and gets a different error than an unknown token.
 func TestTokensThatWereNotCopiedWhole(t *testing.T) {
 	b := newBench(t)
-	whole := entropy.Ticket{ClusterID: "c", CAPin: strings.Repeat("ab", 32), Secret: madeToken(t)}.String()
+	whole := auth.Ticket{ClusterID: "c", CAPin: strings.Repeat("ab", 32), Secret: madeToken(t)}.String()
 	for says, text := range map[string]string{
 		"truncated": whole[:100], "checksum": whole[:len(whole)-1], "begin with ent": "x" + whole, "different release": "ent2" + whole[4:], "CA fingerprint": whole[:20] + whole[30:],
 	} {

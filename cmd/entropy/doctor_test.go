@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
@@ -15,7 +17,7 @@ type doctorLine struct{ Subject, Level, Finding, Advice string }
 // proves I-4, H-12, H-3: doctor reports each problem with its severity and advice. The exit code shows whether any check failed.
 func TestDoctor(t *testing.T) {
 	well := entropy.Status{Version: programVersion(), Epoch: 1, Seq: 7, StartedAt: noon}
-	ready := entropy.WorkerInfo{Worker: entropy.Worker{ID: "w1", State: entropy.WorkerAlive, AgentVersion: programVersion()}}
+	ready := entropy.WorkerInfo{Worker: jobs.Worker{ID: "w1", State: jobs.WorkerAlive, AgentVersion: programVersion()}}
 	for name, c := range map[string]struct {
 		change func(s *entropy.Status, f *fakeService)
 		code   int
@@ -35,14 +37,14 @@ func TestDoctor(t *testing.T) {
 		}, 0, []string{"warn", "ClickHouse", "the mirror is down", "--clickhouse"}},
 		"disk full": {func(s *entropy.Status, _ *fakeService) { s.ReadOnly = true }, 1, []string{"fail", "its journal", "read-only", "free disk space"}},
 		"no bus": {func(s *entropy.Status, _ *fakeService) {
-			s.Bus = &entropy.BusStatus{Address: "nats://hub:4222", Since: noon, Problem: "there is no connection"}
+			s.Bus = &service.BusStatus{Address: "nats://hub:4222", Since: noon, Problem: "there is no connection"}
 		}, 1, []string{"fail", "bus", "no action has reached an executor since 2", "--nats"}},
 		"full bus": {func(s *entropy.Status, _ *fakeService) {
-			s.Bus = &entropy.BusStatus{Embedded: true, Connected: true, Problem: "it has no room"}
+			s.Bus = &service.BusStatus{Embedded: true, Connected: true, Problem: "it has no room"}
 		}, 1, []string{"fail", "bus", "not delivering messages: it has no room", "free disk space"}},
 		"no worker": {func(_ *entropy.Status, f *fakeService) { f.workers = nil }, 0, []string{"warn", "workers", "no worker is accepting jobs", "entropy worker"}},
 		"lost worker": {func(_ *entropy.Status, f *fakeService) {
-			f.workers = append(f.workers, entropy.WorkerInfo{Worker: entropy.Worker{ID: "w2", State: entropy.WorkerLost}})
+			f.workers = append(f.workers, entropy.WorkerInfo{Worker: jobs.Worker{ID: "w2", State: jobs.WorkerLost}})
 		}, 0, []string{"warn", "workers", "1 lost", "entropy net check"}},
 		"other version": {func(s *entropy.Status, _ *fakeService) { s.Version = "v9" }, 0, []string{"warn", "versions", "the control plane is v9", "upgrade"}},
 		"unreachable": {func(_ *entropy.Status, f *fakeService) {

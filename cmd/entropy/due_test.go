@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // proves E-4: `entropy due` lists when recurring events are expected, in the time zone of --zone and as of the time of
@@ -36,7 +36,7 @@ func TestDueCommand(t *testing.T) {
 	if code := b.run("due", "job:report", "--events", file, "--zone", "Europe/Berlin", "-o", "json"); code != 0 {
 		t.Fatal(b.stderr.String())
 	}
-	var runs []entropy.EntropyDue
+	var runs []analysis.EntropyDue
 	if err := json.Unmarshal(b.stdout.Bytes(), &runs); err != nil || len(runs) != 2 || runs[1].Status != "EXPECTED" {
 		t.Errorf("%v: %s", err, b.stdout.String())
 	}

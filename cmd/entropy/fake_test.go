@@ -17,6 +17,11 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -221,7 +226,7 @@ func (f *fakeService) SetWorker(_ context.Context, id entropy.WorkerID, mode ent
 	if err := f.call("set " + string(id) + " " + string(mode)); err != nil {
 		return entropy.WorkerInfo{}, err
 	}
-	return entropy.WorkerInfo{Worker: entropy.Worker{ID: id, State: entropy.WorkerAlive, Draining: mode == entropy.WorkerDrain}}, nil
+	return entropy.WorkerInfo{Worker: jobs.Worker{ID: id, State: jobs.WorkerAlive, Draining: mode == jobs.WorkerDrain}}, nil
 }
 
 func (f *fakeService) Policy(context.Context) (entropy.Policy, error) {
@@ -324,26 +329,26 @@ func golden(t *testing.T, name, got string) {
 // errNoRoute is the error that a control plane returns for an API endpoint that it lacks.
 var errNoRoute = entropy.Errorf(entropy.CodeNotFound, "no such route")
 
-func (f *fakeService) Attention(context.Context) (entropy.Attention, error) {
-	return entropy.Attention{}, errNoRoute
+func (f *fakeService) Attention(context.Context) (service.Attention, error) {
+	return service.Attention{}, errNoRoute
 }
 
 func (f *fakeService) Entropy(context.Context, bool) (entropy.EntropyStatus, error) {
 	return entropy.EntropyStatus{}, errNoRoute
 }
 
-func (f *fakeService) Authority(context.Context) (entropy.AuthorityState, error) {
-	return entropy.AuthorityState{}, errNoRoute
+func (f *fakeService) Authority(context.Context) (auth.AuthorityState, error) {
+	return auth.AuthorityState{}, errNoRoute
 }
 
-func (f *fakeService) Members(context.Context) (entropy.MemberList, error) {
-	return entropy.MemberList{}, errNoRoute
+func (f *fakeService) Members(context.Context) (auth.MemberList, error) {
+	return auth.MemberList{}, errNoRoute
 }
 
-func (f *fakeService) Commands(context.Context) ([]entropy.CommandInfo, error) {
+func (f *fakeService) Commands(context.Context) ([]actions.CommandInfo, error) {
 	return nil, errNoRoute
 }
 
-func (f *fakeService) Session(context.Context) (entropy.SessionInfo, error) {
-	return entropy.SessionInfo{}, nil
+func (f *fakeService) Session(context.Context) (core.SessionInfo, error) {
+	return core.SessionInfo{}, nil
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func (f *fakeService) Hold(_ context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
@@ -80,7 +81,7 @@ func TestSubmitEachLine(t *testing.T) {
 func TestGraphUsage(t *testing.T) {
 	dir := t.TempDir()
 	empty := write(t, filepath.Join(dir, "empty"), "")
-	many := write(t, filepath.Join(dir, "many"), strings.Repeat("x\n", entropy.MaxArray+1))
+	many := write(t, filepath.Join(dir, "many"), strings.Repeat("x\n", jobs.MaxArray+1))
 	wide := write(t, filepath.Join(dir, "wide"), strings.Repeat("y", 1<<20))
 	for _, c := range []struct {
 		line, says string
@@ -243,8 +244,8 @@ func TestBulkCommands(t *testing.T) {
 		t.Errorf("exit %d, %q, %+v", code, b.stdout.String(), b.service.bulks)
 	}
 	b.service.bulks = nil
-	b.service.pages = []entropy.BulkReply{{Items: []entropy.BulkItem{{ID: "a", State: entropy.Canceled}, {ID: "b", Error: entropy.Errorf(entropy.CodeConflict, "it has ended")}}, Next: "c1"},
-		{Items: []entropy.BulkItem{{ID: "c", State: entropy.Canceled}}}}
+	b.service.pages = []entropy.BulkReply{{Items: []jobs.BulkItem{{ID: "a", State: entropy.Canceled}, {ID: "b", Error: entropy.Errorf(entropy.CodeConflict, "it has ended")}}, Next: "c1"},
+		{Items: []jobs.BulkItem{{ID: "c", State: entropy.Canceled}}}}
 	code := b.run("cancel", "--array", "arr", "--reason", "wrong data", "--yes")
 	r := b.service.bulks
 	if code != 5 || b.stdout.String() != "a  canceled\nc  canceled\n" || !strings.Contains(b.stderr.String(), "it has ended") || len(r) != 2 {
@@ -253,7 +254,7 @@ func TestBulkCommands(t *testing.T) {
 	if r[0].Filter.Array != "arr" || r[1].Filter.Cursor != "c1" || r[0].Operation.ID == "" || r[0].Operation != r[1].Operation || r[0].Operation.Reason != "wrong data" {
 		t.Errorf("requests %+v", r)
 	}
-	b.service.pages = []entropy.BulkReply{{Items: []entropy.BulkItem{{ID: "a", New: "a2"}, {ID: "d", New: "d2"}}}}
+	b.service.pages = []entropy.BulkReply{{Items: []jobs.BulkItem{{ID: "a", New: "a2"}, {ID: "d", New: "d2"}}}}
 	if code := b.run("retry", "--dependents", "a"); code != 0 || b.stdout.String() != "a2\nd2\n" || !b.service.bulks[2].Dependents {
 		t.Errorf("exit %d, %q", code, b.stdout.String())
 	}
@@ -281,7 +282,7 @@ func TestClone(t *testing.T) {
 	if code := b.run("clone", "old", "--", "other", "-x"); code != 0 || !slices.Equal(b.service.subs[1].Spec.Command, []string{"other", "-x"}) {
 		t.Errorf("%+v: %s", b.service.subs[1], b.stderr.String())
 	}
-	b.service.jobs["arr"] = &entropy.Job{ID: "arr", Spec: entropy.JobSpec{Command: []string{"run"}}, Array: &entropy.ArraySummary{Count: 2}}
+	b.service.jobs["arr"] = &entropy.Job{ID: "arr", Spec: entropy.JobSpec{Command: []string{"run"}}, Array: &jobs.ArraySummary{Count: 2}}
 	if code := b.run("clone", "arr"); code != 2 || !strings.Contains(b.stderr.String(), "is an array") {
 		t.Errorf("exit %d: %s", code, b.stderr.String())
 	}

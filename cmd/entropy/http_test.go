@@ -13,6 +13,10 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
@@ -24,7 +28,7 @@ import (
 type network struct {
 	*bench
 	memory *entropytest.Memory
-	worker entropy.WorkerService
+	worker service.WorkerService
 	inc    uint64
 	claims uint64
 }
@@ -33,13 +37,13 @@ type network struct {
 func newNetwork(t *testing.T) *network {
 	t.Helper()
 	n := &network{bench: newBench(t), memory: entropytest.NewMemory()}
-	secret, token, err := identity.New(entropy.RoleAdmin)
+	secret, token, err := identity.New(core.RoleAdmin)
 	if err != nil {
 		t.Fatal(err)
 	}
-	auth := identity.NewAuthenticator(identity.Config{})
-	auth.Set([]entropy.Token{token})
-	server, err := api.New(api.Config{Service: n.memory, Worker: n.memory, Auth: auth})
+	authenticator := identity.NewAuthenticator(identity.Config{})
+	authenticator.Set([]auth.Token{token})
+	server, err := api.New(api.Config{Service: n.memory, Worker: n.memory, Auth: authenticator})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +54,7 @@ func newNetwork(t *testing.T) *network {
 	n.app.Dial = func(c entropy.ClientConfig) (cli.Client, error) { return entropy.NewClient(c) }
 
 	n.worker = n.memory.Fabric().Worker("lab-1")
-	reg, err := n.worker.Register(context.Background(), entropy.Registration{Nonce: "n", KeyHash: entropytest.KeyHash("lab-1"), BootID: "b", SpoolID: "s", Hostname: "host", Version: "v", Slots: 8})
+	reg, err := n.worker.Register(context.Background(), jobs.Registration{Nonce: "n", KeyHash: entropytest.KeyHash("lab-1"), BootID: "b", SpoolID: "s", Hostname: "host", Version: "v", Slots: 8})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,38 +72,38 @@ func (b *bench) ok(t *testing.T, args ...string) string {
 }
 
 // take claims and ACKs one job as the worker.
-func (n *network) take(t *testing.T) entropy.Assignment {
+func (n *network) take(t *testing.T) jobs.Assignment {
 	t.Helper()
 	n.claims++
-	reply, err := n.worker.Claim(context.Background(), entropy.ClaimRequest{Incarnation: n.inc, ClaimSeq: n.claims, Want: 1, Wait: entropy.Duration(10 * time.Second)})
+	reply, err := n.worker.Claim(context.Background(), jobs.ClaimRequest{Incarnation: n.inc, ClaimSeq: n.claims, Want: 1, Wait: entropy.Duration(10 * time.Second)})
 	if err != nil || len(reply.Assignments) != 1 {
 		t.Fatalf("claim: %v, %v", reply, err)
 	}
 	a := reply.Assignments[0]
-	if _, err := n.worker.Ack(context.Background(), entropy.AckRequest{Incarnation: n.inc, Items: []entropy.Held{{JobID: a.JobID, AssignmentID: a.AssignmentID}}}); err != nil {
+	if _, err := n.worker.Ack(context.Background(), jobs.AckRequest{Incarnation: n.inc, Items: []entropy.Held{{JobID: a.JobID, AssignmentID: a.AssignmentID}}}); err != nil {
 		t.Fatal(err)
 	}
 	return a
 }
 
 // finish reports that an assignment wrote some output, left an artifact and ended.
-func (n *network) finish(t *testing.T, a entropy.Assignment, exit int, output, artifact string) {
+func (n *network) finish(t *testing.T, a jobs.Assignment, exit int, output, artifact string) {
 	t.Helper()
 	ctx := context.Background()
 	sum := sha256.Sum256([]byte(artifact))
 	file := entropy.Artifact{Name: "out/result", SHA256: hex.EncodeToString(sum[:]), Size: int64(len(artifact))}
-	if _, err := n.worker.StageArtifact(ctx, entropy.ArtifactUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, SHA256: file.SHA256, Size: file.Size}, strings.NewReader(artifact)); err != nil {
+	if _, err := n.worker.StageArtifact(ctx, jobs.ArtifactUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, SHA256: file.SHA256, Size: file.Size}, strings.NewReader(artifact)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.worker.AppendLog(ctx, entropy.LogUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, Stream: "stdout"}, []byte(output)); err != nil {
+	if _, err := n.worker.AppendLog(ctx, jobs.LogUpload{JobID: a.JobID, AssignmentID: a.AssignmentID, Stream: "stdout"}, []byte(output)); err != nil {
 		t.Fatal(err)
 	}
-	c := entropy.Completion{JobID: a.JobID, AssignmentID: a.AssignmentID, SpoolID: "s", CompletionSeq: n.claims, Outcome: entropy.OutcomeSucceeded, ExitCode: &exit, Artifacts: []entropy.Artifact{file}, StartedAt: noon, FinishedAt: noon}
+	c := jobs.Completion{JobID: a.JobID, AssignmentID: a.AssignmentID, SpoolID: "s", CompletionSeq: n.claims, Outcome: jobs.OutcomeSucceeded, ExitCode: &exit, Artifacts: []entropy.Artifact{file}, StartedAt: noon, FinishedAt: noon}
 	if exit != 0 {
-		c.Outcome, c.Reason = entropy.OutcomeFailed, entropy.ReasonExit
+		c.Outcome, c.Reason = jobs.OutcomeFailed, entropy.ReasonExit
 	}
-	replies, err := n.worker.Complete(ctx, entropy.CompleteRequest{Incarnation: n.inc, Items: []entropy.Completion{c}})
-	if err != nil || replies[0].Verdict != entropy.VerdictAccepted {
+	replies, err := n.worker.Complete(ctx, jobs.CompleteRequest{Incarnation: n.inc, Items: []jobs.Completion{c}})
+	if err != nil || replies[0].Verdict != jobs.VerdictAccepted {
 		t.Fatalf("complete: %+v, %v", replies, err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -16,7 +17,7 @@ type listeningInbox struct {
 	sent chan int
 }
 
-func (in *listeningInbox) IngestFile(ctx context.Context, r entropy.IngestRequest) ([]entropy.IngestResult, error) {
+func (in *listeningInbox) IngestFile(ctx context.Context, r analysis.IngestRequest) ([]analysis.IngestResult, error) {
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}

@@ -22,7 +22,7 @@ type inbox struct {
 	fails int // number of initial calls that fail
 }
 
-func (in *inbox) IngestFile(_ context.Context, r entropy.IngestRequest) ([]entropy.IngestResult, error) {
+func (in *inbox) IngestFile(_ context.Context, r analysis.IngestRequest) ([]analysis.IngestResult, error) {
 	items := slices.Clone(r.Items)
 	if in.fails > 0 {
 		in.fails--
@@ -31,11 +31,11 @@ func (in *inbox) IngestFile(_ context.Context, r entropy.IngestRequest) ([]entro
 	if !r.DryRun {
 		in.calls = append(in.calls, items)
 	}
-	results := make([]entropy.IngestResult, len(items))
+	results := make([]analysis.IngestResult, len(items))
 	for i, item := range items {
 		results[i].Status = entropy.IngestAccepted
 		if item[0] != '{' {
-			results[i] = entropy.IngestResult{Status: entropy.IngestDead, Reason: r.Wrong[i]}
+			results[i] = analysis.IngestResult{Status: analysis.IngestDead, Reason: r.Wrong[i]}
 		}
 	}
 	return results, nil

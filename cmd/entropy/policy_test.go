@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves J-8, J-10 (settings): every setting of the policy has a command, which
@@ -63,7 +64,7 @@ func TestPolicyChangeIsMadeAnew(t *testing.T) {
 // proves J-9, O-3: explain lists each cause with its fix, and reports when no worker could ever run the job.
 func TestExplainCommand(t *testing.T) {
 	b := newBench(t)
-	b.service.explanation = entropy.Explanation{State: entropy.Pending, Never: true, Summary: "s", Causes: []entropy.Hurdle{
+	b.service.explanation = entropy.Explanation{State: entropy.Pending, Never: true, Summary: "s", Causes: []jobs.Hurdle{
 		{Code: "label", Text: "no worker has gpu=h100", Fix: "entropy worker --label gpu=h100"}, {Code: "x", Text: "\x1b[31mred"}}}
 	code := b.run("explain", "j1")
 	out := b.stdout.String()

@@ -10,20 +10,21 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/rule"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // ruler is a fake control plane that serves rules and suggestions.
 type ruler struct {
 	cli.Client
-	report   entropy.RuleReport
+	report   analysis.RuleReport
 	list     []entropy.Suggestion
 	filter   entropy.SuggestionFilter
 	answered []string
 	err      error
 }
 
-func (r *ruler) Rules(context.Context) (entropy.RuleReport, error) { return r.report, r.err }
+func (r *ruler) Rules(context.Context) (analysis.RuleReport, error) { return r.report, r.err }
 
 func (r *ruler) Suggestions(_ context.Context, f entropy.SuggestionFilter) ([]entropy.Suggestion, error) {
 	r.filter = f
@@ -32,12 +33,12 @@ func (r *ruler) Suggestions(_ context.Context, f entropy.SuggestionFilter) ([]en
 
 func (r *ruler) AcceptSuggestion(_ context.Context, id string) (entropy.Suggestion, error) {
 	r.answered = append(r.answered, "accept "+id)
-	return entropy.Suggestion{ID: id, State: entropy.SuggestionRequested, ActionID: entropy.ActionID("act-" + id)}, r.err
+	return entropy.Suggestion{ID: id, State: analysis.SuggestionRequested, ActionID: entropy.ActionID("act-" + id)}, r.err
 }
 
 func (r *ruler) DismissSuggestion(_ context.Context, id string) (entropy.Suggestion, error) {
 	r.answered = append(r.answered, "dismiss "+id)
-	return entropy.Suggestion{ID: id, State: entropy.SuggestionDismissed}, r.err
+	return entropy.Suggestion{ID: id, State: analysis.SuggestionDismissed}, r.err
 }
 
 func (r *ruler) ResetRule(_ context.Context, name string) error {
@@ -48,15 +49,15 @@ func (r *ruler) ResetRule(_ context.Context, name string) error {
 func rulesBench(t *testing.T) (*bench, *ruler) {
 	t.Helper()
 	half, since := 0.5, noon.Add(-time.Minute)
-	r := &ruler{report: entropy.RuleReport{File: "/etc/rules.yaml", Deviations: 12, CaughtUp: true, Problem: "rules: line 2: no\x1b[31m",
-		Storm: entropy.StormReport{On: true, Since: &since, Within: 20, AtMost: 20, Window: entropy.Duration(10 * time.Minute)},
-		Rules: []entropy.RuleStatus{{Name: "a", When: "bits > 3", Mode: entropy.RuleAct, Command: "c", Matched: 9, Fired: 2, Suppressed: map[string]int64{"own_effect": 3, "cooldown": 4},
-			Errors: 1, LastError: "index out of range", Entities: []entropy.RuleEntityState{{Entity: "feed:a", State: "cooling"}, {Entity: "feed:b", State: "pending"}}}},
-		Harm:  []entropy.HarmReport{{Rule: "a", Command: "c", Kind: "feed", Worse: 5, Evidence: 10.5, Demoted: true}},
-		Worth: []entropy.WorthReport{{Command: "c", Kind: "feed", Channel: "late", Treated: 4, Untreated: 7, Precision: &half}}},
+	r := &ruler{report: analysis.RuleReport{File: "/etc/rules.yaml", Deviations: 12, CaughtUp: true, Problem: "rules: line 2: no\x1b[31m",
+		Storm: analysis.StormReport{On: true, Since: &since, Within: 20, AtMost: 20, Window: entropy.Duration(10 * time.Minute)},
+		Rules: []analysis.RuleStatus{{Name: "a", When: "bits > 3", Mode: analysis.RuleAct, Command: "c", Matched: 9, Fired: 2, Suppressed: map[string]int64{"own_effect": 3, "cooldown": 4},
+			Errors: 1, LastError: "index out of range", Entities: []analysis.RuleEntityState{{Entity: "feed:a", State: "cooling"}, {Entity: "feed:b", State: "pending"}}}},
+		Harm:  []analysis.HarmReport{{Rule: "a", Command: "c", Kind: "feed", Worse: 5, Evidence: 10.5, Demoted: true}},
+		Worth: []analysis.WorthReport{{Command: "c", Kind: "feed", Channel: "late", Treated: 4, Untreated: 7, Precision: &half}}},
 		list: []entropy.Suggestion{
-			{ID: "sug-1", At: noon.Add(-time.Minute), Rule: "a", Mode: entropy.RuleSuggest, Wanted: entropy.RuleAct, Because: "storm", State: entropy.SuggestionOpen, Command: "c", Target: "feed:a", Bits: 20.4, Reason: "late", Benefit: "it comes"},
-			{ID: "sug-0", At: noon.Add(-time.Hour), Rule: "a", Mode: entropy.RuleAct, State: entropy.SuggestionRequested, Outcome: entropy.ActionSucceeded, Verdict: "better", Command: "c", Target: "feed:b\x1b[2J", Bits: 30}}}
+			{ID: "sug-1", At: noon.Add(-time.Minute), Rule: "a", Mode: analysis.RuleSuggest, Wanted: analysis.RuleAct, Because: "storm", State: analysis.SuggestionOpen, Command: "c", Target: "feed:a", Bits: 20.4, Reason: "late", Benefit: "it comes"},
+			{ID: "sug-0", At: noon.Add(-time.Hour), Rule: "a", Mode: analysis.RuleAct, State: analysis.SuggestionRequested, Outcome: entropy.ActionSucceeded, Verdict: "better", Command: "c", Target: "feed:b\x1b[2J", Bits: 30}}}
 	b := newBench(t)
 	b.app.Dial = func(entropy.ClientConfig) (cli.Client, error) { return r, nil }
 	return b, r

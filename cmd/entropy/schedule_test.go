@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
@@ -19,7 +20,7 @@ func scheduleBench(t *testing.T) (*bench, *entropytest.Memory) {
 	b.service.alsoPut = m
 	b.service.Client = struct {
 		entropy.Service
-		entropy.ScheduleUpdater
+		schedules.ScheduleUpdater
 		rest
 	}{Service: m, ScheduleUpdater: m}
 	return b, m
@@ -57,7 +58,7 @@ func TestScheduleCommands(t *testing.T) {
 		t.Fatal(all, err)
 	}
 	s := all[0]
-	if s.Zone != "Europe/Berlin" || s.CatchUp != entropy.CatchUpAll || s.CatchUpMax != 4 || s.Overlap != entropy.OverlapSkip || !s.Hold ||
+	if s.Zone != "Europe/Berlin" || s.CatchUp != schedules.CatchUpAll || s.CatchUpMax != 4 || s.Overlap != schedules.OverlapSkip || !s.Hold ||
 		s.Array == nil || s.Array.Last != 3 || s.Job.Labels["team"] != "x" || len(s.Job.Resources) != 1 || len(s.Job.Command) != 3 {
 		t.Errorf("%+v", s.ScheduleSpec)
 	}

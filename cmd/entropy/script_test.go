@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves I-5: directives for other schedulers apply, Entropy's own directives override them, and unsupported ones are
@@ -25,7 +26,7 @@ func TestScriptsFromElsewhere(t *testing.T) {
 		"Slurm on several hosts": {"#!/bin/sh\n#SBATCH --nodes=4 --ntasks=8 --cpus-per-task=2\nmpirun ./sum\n",
 			func(s *entropy.Submission) bool {
 				n := s.Spec.Nodes
-				return n != nil && n.Most == 4 && n.Launch == entropy.LaunchFirst && s.Spec.Resources["cpu"] == 4*entropy.Unit && s.Spec.Disconnect.Worker == entropy.DisconnectStop
+				return n != nil && n.Most == 4 && n.Launch == jobs.LaunchFirst && s.Spec.Resources["cpu"] == 4*entropy.Unit && s.Spec.Disconnect.Worker == jobs.DisconnectStop
 			}, []string{"--nodes 4 --launch first"}},
 		"PBS": {"#!/bin/sh\n#PBS -N train -q gpu\n#PBS -l select=1:ncpus=8:mem=32gb:ngpus=1\n#PBS -l walltime=12:00:00\n#PBS -j oe\necho hi\n",
 			func(s *entropy.Submission) bool {

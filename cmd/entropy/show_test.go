@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
@@ -24,13 +26,13 @@ func sampleJobs() []*entropy.Job {
 		ExitCode: &one, CreatedAt: *ago(3 * time.Hour), StartedAt: ago(2 * time.Hour), FinishedAt: ago(time.Hour),
 		Attempts: []entropy.Attempt{
 			{Number: 1, WorkerID: "lab-1", AssignedAt: *ago(2 * time.Hour), StartedAt: ago(2 * time.Hour), EndedAt: ago(90 * time.Minute), End: entropy.EndLost, Counted: "loss", Reattached: 1, Late: true},
-			{Number: 2, WorkerID: "lab-2", AssignedAt: *ago(80 * time.Minute), StartedAt: ago(80 * time.Minute), EndedAt: ago(time.Hour), End: entropy.EndFailed, Counted: "failure", Reason: entropy.ReasonExit, ExitCode: &one},
+			{Number: 2, WorkerID: "lab-2", AssignedAt: *ago(80 * time.Minute), StartedAt: ago(80 * time.Minute), EndedAt: ago(time.Hour), End: jobs.EndFailed, Counted: "failure", Reason: entropy.ReasonExit, ExitCode: &one},
 		},
 		Artifacts: []entropy.Artifact{{Name: "out/x.csv", SHA256: strings.Repeat("ab", 32), Size: 1536}},
 	}
 	waiting := &entropy.Job{ID: "plain", State: entropy.Pending, CreatedAt: *ago(time.Second), Spec: entropy.JobSpec{Handler: "resize", Payload: json.RawMessage(`{"n":3}`)}}
 	ending := &entropy.Job{ID: "ending", State: entropy.Running, CancelRequested: true, Attempt: 1, CreatedAt: *ago(time.Minute), StartedAt: ago(30 * time.Second),
-		Spec: entropy.JobSpec{Command: []string{"sleep", "1000"}}, Lease: &entropy.Lease{WorkerID: "lab-1"}}
+		Spec: entropy.JobSpec{Command: []string{"sleep", "1000"}}, Lease: &jobs.Lease{WorkerID: "lab-1"}}
 	return []*entropy.Job{waiting, ending, crunch}
 }
 
@@ -86,11 +88,11 @@ func TestJobDetails(t *testing.T) {
 func TestWorkersGPUs(t *testing.T) {
 	b := newBench(t)
 	b.service.workers = []entropy.WorkerInfo{
-		{Worker: entropy.Worker{ID: "lab-1", State: entropy.WorkerAlive, Slots: 4, Resources: entropy.Resources{"gpu": 3000}, Devices: []entropy.Device{
+		{Worker: jobs.Worker{ID: "lab-1", State: jobs.WorkerAlive, Slots: 4, Resources: entropy.Resources{"gpu": 3000}, Devices: []jobs.Device{
 			{Index: 0, UUID: "GPU-a", Model: "NVIDIA H100 PCIe", Memory: 80 << 30},
 			{Index: 1, UUID: "GPU-b", Model: "NVIDIA H100 PCIe", Memory: 80 << 30, Fault: "fallen off the bus", Lost: true},
 			{Index: 2, UUID: "MIG-c", Model: "NVIDIA A100", Profile: "1g.10gb", Aside: "no reason\x1b"}}}},
-		{Worker: entropy.Worker{ID: "lab-2", State: entropy.WorkerAlive, Slots: 2, Resources: entropy.Resources{"gpu": 1000}, Labels: map[string]string{"gpu": "a100"}}},
+		{Worker: jobs.Worker{ID: "lab-2", State: jobs.WorkerAlive, Slots: 2, Resources: entropy.Resources{"gpu": 1000}, Labels: map[string]string{"gpu": "a100"}}},
 	}
 	b.run("workers", "--gpus")
 	devices := b.stdout.String()
@@ -101,17 +103,17 @@ func TestWorkersGPUs(t *testing.T) {
 func TestWorkersAndStatus(t *testing.T) {
 	b := newBench(t)
 	b.service.workers = []entropy.WorkerInfo{
-		{Worker: entropy.Worker{ID: "lab-1", State: entropy.WorkerAlive, Slots: 4, Hostname: "host\x1b[2J", AgentVersion: "v1", Labels: map[string]string{"gpu": "h100"}}, LastHeartbeat: ago(2 * time.Second), Running: 3, Spooled: 1},
-		{Worker: entropy.Worker{ID: "lab-2", State: entropy.WorkerLost, Draining: true, Quarantined: true, Reason: "fan\nbroken", Slots: 2}},
+		{Worker: jobs.Worker{ID: "lab-1", State: jobs.WorkerAlive, Slots: 4, Hostname: "host\x1b[2J", AgentVersion: "v1", Labels: map[string]string{"gpu": "h100"}}, LastHeartbeat: ago(2 * time.Second), Running: 3, Spooled: 1},
+		{Worker: jobs.Worker{ID: "lab-2", State: jobs.WorkerLost, Draining: true, Quarantined: true, Reason: "fan\nbroken", Slots: 2}},
 	}
 	b.service.status = entropy.Status{
 		Version: "v1", ClusterID: "c", Epoch: 2, Seq: 77, StartedAt: *ago(time.Hour), ReadOnly: true, Alarms: []string{"the disk is\x07 full"},
 		Jobs: map[entropy.State]int64{entropy.Pending: 3, entropy.Succeeded: 40}, Workers: map[string]int{"alive": 1, "lost": 1}, Counters: map[string]float64{"retried": 2, "lost": 0},
-		DeadLetters: 3, DeadItems: 1, Relays: []entropy.RelayStatus{{Sink: "bus", Lag: 120, LagSeconds: 61.4, Problem: "no\x1banswer"}, {Sink: "ledger"}},
-		Disk:   &entropy.DiskStatus{Free: 10 << 30, Total: 100 << 30, PerDay: 1 << 30, FullAt: ago(-10 * 24 * time.Hour)},
-		Backup: &entropy.BackupStatus{Place: "/mnt/nas\x07", At: ago(3 * time.Hour), VerifiedAt: ago(3 * time.Hour), Bytes: 5 << 20},
-		Bus: &entropy.BusStatus{Address: "nats://n1:4222", Since: *ago(time.Minute), Bytes: 2048, MaxBytes: 1 << 30,
-			Streams: []entropy.StreamStatus{{Name: "EVENTS", Rebuilding: true}}},
+		DeadLetters: 3, DeadItems: 1, Relays: []service.RelayStatus{{Sink: "bus", Lag: 120, LagSeconds: 61.4, Problem: "no\x1banswer"}, {Sink: "ledger"}},
+		Disk:   &service.DiskStatus{Free: 10 << 30, Total: 100 << 30, PerDay: 1 << 30, FullAt: ago(-10 * 24 * time.Hour)},
+		Backup: &service.BackupStatus{Place: "/mnt/nas\x07", At: ago(3 * time.Hour), VerifiedAt: ago(3 * time.Hour), Bytes: 5 << 20},
+		Bus: &service.BusStatus{Address: "nats://n1:4222", Since: *ago(time.Minute), Bytes: 2048, MaxBytes: 1 << 30,
+			Streams: []service.StreamStatus{{Name: "EVENTS", Rebuilding: true}}},
 	}
 	b.run("workers")
 	out := b.stdout.String()
@@ -157,7 +159,7 @@ func TestWorkersNameTheirAlarms(t *testing.T) {
 	for _, status := range []entropy.Status{typed, {Alarms: []string{"worker lab-1 is failing for tenant ml: 5 of 5 failed"}}} {
 		b := newBench(t)
 		b.service.status = status
-		b.service.workers = []entropy.WorkerInfo{{Worker: entropy.Worker{ID: "lab-1", State: entropy.WorkerAlive}, Alarms: []string{"any text"}}}
+		b.service.workers = []entropy.WorkerInfo{{Worker: jobs.Worker{ID: "lab-1", State: jobs.WorkerAlive}, Alarms: []string{"any text"}}}
 		if b.run("workers"); !strings.Contains(b.stdout.String(), " alive,failing for tenant ml ") {
 			t.Errorf("with the alarms %q:\n%s", status.Alarms, b.stdout.String())
 		}

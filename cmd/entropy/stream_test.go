@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -84,7 +85,7 @@ func TestLogs(t *testing.T) {
 			t.Errorf("exit %d, stdout %q", code, b.stdout.String())
 		}
 		started := noon
-		j := &entropy.Job{ID: "j", State: entropy.Retrying, Attempts: []entropy.Attempt{{Number: 1, StartedAt: &started, End: entropy.EndFailed}}}
+		j := &entropy.Job{ID: "j", State: entropy.Retrying, Attempts: []entropy.Attempt{{Number: 1, StartedAt: &started, End: jobs.EndFailed}}}
 		b.service.jobs["j"] = j
 		b.service.pieces["stderr"] = []entropy.LogChunk{
 			{Data: []byte("one "), Next: 4, Attempt: 1}, {Next: 4, Attempt: 1, EOF: true},

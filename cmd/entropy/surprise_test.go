@@ -9,6 +9,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -18,7 +20,7 @@ type fakeAnalyzer struct {
 	found  []entropy.Deviation
 	status entropy.EntropyStatus
 	filter entropy.DeviationFilter
-	effect entropy.EffectQuery
+	effect analysis.EffectQuery
 }
 
 func (f *fakeAnalyzer) Entropy(context.Context, bool) (entropy.EntropyStatus, error) {
@@ -30,16 +32,16 @@ func (f *fakeAnalyzer) Deviations(_ context.Context, filter entropy.DeviationFil
 	return f.found, f.call("deviations")
 }
 
-func (f *fakeAnalyzer) EntropySeries(_ context.Context, entity, step string) (entropy.EntropySeries, error) {
+func (f *fakeAnalyzer) EntropySeries(_ context.Context, entity, step string) (analysis.EntropySeries, error) {
 	if entity != "supplier:3" {
-		return entropy.EntropySeries{}, entropy.Errorf(entropy.CodeNotFound, "nothing is known of step %q of %q", step, entity).WithHint("its steps are …")
+		return analysis.EntropySeries{}, entropy.Errorf(entropy.CodeNotFound, "nothing is known of step %q of %q", step, entity).WithHint("its steps are …")
 	}
-	s := entropy.EntropySeries{EntityID: entity, Step: step, N: 812, Tested: true, Open: true, Channel: "location", Window: entropy.TimeWindow{From: *ago(time.Hour), To: noon},
+	s := analysis.EntropySeries{EntityID: entity, Step: step, N: 812, Tested: true, Open: true, Channel: "location", Window: analysis.TimeWindow{From: *ago(time.Hour), To: noon},
 		P50: 2760, P95: 11800, NormalP50: 903, NormalP95: 3100, Entropy: 3.1, Normal: 3.0, JSDBits: 0.41, P: 1e-12, Hours: make([]float64, 168),
 		Why: []string{"slower: the median is now 2.76 s, normally 903 ms (× 2.94)"}, Examples: []string{"3-17"}, Found: f.found[:1],
-		Next: &entropy.ExpectedGap{P50: 60_000, P99: 300_000, Late: 400_000}, Outcomes: []entropy.OutcomeShare{{Outcome: "succeeded", Normal: 0.98, Now: 12}}}
+		Next: &analysis.ExpectedGap{P50: 60_000, P99: 300_000, Late: 400_000}, Outcomes: []analysis.OutcomeShare{{Outcome: "succeeded", Normal: 0.98, Now: 12}}}
 	for i := range 40 {
-		s.Buckets = append(s.Buckets, entropy.EntropyRange{From: float64(int(100) << (i / 4)), To: float64(int(100)<<(i/4)) * 1.25, Normal: 0.05 - 0.001*float64(i), Now: 0.001 * float64(i)})
+		s.Buckets = append(s.Buckets, analysis.EntropyRange{From: float64(int(100) << (i / 4)), To: float64(int(100)<<(i/4)) * 1.25, Normal: 0.05 - 0.001*float64(i), Now: 0.001 * float64(i)})
 	}
 	for h := range s.Hours {
 		s.Hours[h] = float64(h%24) / 12 / 168
@@ -47,25 +49,25 @@ func (f *fakeAnalyzer) EntropySeries(_ context.Context, entity, step string) (en
 	s.Span = 8 * 3600
 	for i := range 90 {
 		if i%7 < 5 { // not at weekends
-			s.Over = append(s.Over, entropy.SeriesPoint{At: noon.Add(time.Duration(i-90) * 8 * time.Hour), N: 9, Mean: 900 + float64(i/60*2000), Max: 3500})
+			s.Over = append(s.Over, analysis.SeriesPoint{At: noon.Add(time.Duration(i-90) * 8 * time.Hour), N: 9, Mean: 900 + float64(i/60*2000), Max: 3500})
 		}
 	}
 	return s, f.call("series")
 }
 
-func (f *fakeAnalyzer) Predict(_ context.Context, id string) (entropy.EntropyPrediction, error) {
+func (f *fakeAnalyzer) Predict(_ context.Context, id string) (analysis.EntropyPrediction, error) {
 	deadline := noon.Add(time.Minute)
-	return entropy.EntropyPrediction{Case: id, PredictedAttrs: entropy.PredictedAttrs{Step: "packed", Since: noon, Next: []entropy.ExpectedStep{{Step: "sent", P: 0.97}, {Step: "(end)", P: 0.03}},
-		Expected: &entropy.ExpectedGap{P50: 20_000, P99: 55_000}, Deadline: &deadline, Confidence: 0.9}}, f.call("predict")
+	return analysis.EntropyPrediction{Case: id, PredictedAttrs: analysis.PredictedAttrs{Step: "packed", Since: noon, Next: []analysis.ExpectedStep{{Step: "sent", P: 0.97}, {Step: "(end)", P: 0.03}},
+		Expected: &analysis.ExpectedGap{P50: 20_000, P99: 55_000}, Deadline: &deadline, Confidence: 0.9}}, f.call("predict")
 }
 
-func (f *fakeAnalyzer) EntropyEffect(_ context.Context, q entropy.EffectQuery) (entropy.EntropyEffect, error) {
+func (f *fakeAnalyzer) EntropyEffect(_ context.Context, q analysis.EffectQuery) (analysis.EntropyEffect, error) {
 	f.effect = q
-	return entropy.EntropyEffect{Before: 5, After: 3, EventsBefore: 100, EventsAfter: 90, ControlBefore: 2, ControlAfter: 2.5, ControlEventsBefore: 10, ControlEventsAfter: 11, Change: -2.5}, f.call("effect")
+	return analysis.EntropyEffect{Before: 5, After: 3, EventsBefore: 100, EventsAfter: 90, ControlBefore: 2, ControlAfter: 2.5, ControlEventsBefore: 10, ControlEventsAfter: 11, Change: -2.5}, f.call("effect")
 }
 
 func (f *fakeAnalyzer) Action(_ context.Context, id entropy.ActionID) (entropy.ActionInfo, error) {
-	x := entropy.ActionInfo{Action: entropy.Action{ID: id, Target: "job:7"}}
+	x := entropy.ActionInfo{Action: actions.Action{ID: id, Target: "job:7"}}
 	if id != "open" {
 		x.FinishedAt = ago(time.Hour)
 	}
@@ -73,26 +75,26 @@ func (f *fakeAnalyzer) Action(_ context.Context, id entropy.ActionID) (entropy.A
 }
 
 // EntropyGraph returns a graph only for the entity kind "supplier".
-func (f *fakeAnalyzer) EntropyGraph(_ context.Context, kind string, _, _ int) (entropy.EntropyGraph, error) {
+func (f *fakeAnalyzer) EntropyGraph(_ context.Context, kind string, _, _ int) (analysis.EntropyGraph, error) {
 	if kind != "supplier" {
-		return entropy.EntropyGraph{}, entropy.Errorf(entropy.CodeNotFound, "no case of the kind %q was seen", kind)
+		return analysis.EntropyGraph{}, entropy.Errorf(entropy.CodeNotFound, "no case of the kind %q was seen", kind)
 	}
-	return entropy.EntropyGraph{Kind: kind, Cases: 3, Nodes: []entropy.GraphNode{{ID: "n0", Role: "start", Step: "(start)"}, {ID: "n1", Role: "step", Step: "pick"}},
-		Edges: []entropy.GraphEdge{{From: "n0", To: "n1", Count: 3, P: 1}}}, nil
+	return analysis.EntropyGraph{Kind: kind, Cases: 3, Nodes: []analysis.GraphNode{{ID: "n0", Role: "start", Step: "(start)"}, {ID: "n1", Role: "step", Step: "pick"}},
+		Edges: []analysis.GraphEdge{{From: "n0", To: "n1", Count: 3, P: 1}}}, nil
 }
 
 // EntropyCases returns cases only for the entity kind "order".
-func (f *fakeAnalyzer) EntropyCases(_ context.Context, entity string, _ int) (entropy.EntropyCases, error) {
+func (f *fakeAnalyzer) EntropyCases(_ context.Context, entity string, _ int) (analysis.EntropyCases, error) {
 	if entity != "order" {
-		return entropy.EntropyCases{}, entropy.Errorf(entropy.CodeNotFound, "no case of the kind %q was seen", entity)
+		return analysis.EntropyCases{}, entropy.Errorf(entropy.CodeNotFound, "no case of the kind %q was seen", entity)
 	}
-	return entropy.EntropyCases{Entity: entity, Cases: 4, P50: 3_600_000, P90: 7_200_000, Waits: []entropy.EntropyWait{{After: "packed", Then: "sent", Share: 0.75, Times: 4, P50: 3_000_000, P90: 6_000_000}},
-		Variants: []entropy.EntropyVariant{{Steps: []string{"packed", "sent"}, Cases: 4, Share: 1, P50: 3_600_000, P90: 7_200_000, Waits: "packed → sent", Waiting: 3_000_000, Example: "order-7"}}}, nil
+	return analysis.EntropyCases{Entity: entity, Cases: 4, P50: 3_600_000, P90: 7_200_000, Waits: []analysis.EntropyWait{{After: "packed", Then: "sent", Share: 0.75, Times: 4, P50: 3_000_000, P90: 6_000_000}},
+		Variants: []analysis.EntropyVariant{{Steps: []string{"packed", "sent"}, Cases: 4, Share: 1, P50: 3_600_000, P90: 7_200_000, Waits: "packed → sent", Waiting: 3_000_000, Example: "order-7"}}}, nil
 }
 
 // EntropyDue returns a single due time.
-func (f *fakeAnalyzer) EntropyDue(context.Context, string) ([]entropy.EntropyDue, error) {
-	return []entropy.EntropyDue{{EntityID: "job:report", Step: "ran", Status: "EXPECTED", DueAt: time.Date(2026, 3, 2, 9, 0, 0, 0, time.UTC), N: 25}}, nil
+func (f *fakeAnalyzer) EntropyDue(context.Context, string) ([]analysis.EntropyDue, error) {
+	return []analysis.EntropyDue{{EntityID: "job:report", Step: "ran", Status: "EXPECTED", DueAt: time.Date(2026, 3, 2, 9, 0, 0, 0, time.UTC), N: 25}}, nil
 }
 
 var _ entropy.EntropyService = (*fakeAnalyzer)(nil)
@@ -103,13 +105,13 @@ func newSurpriseBench(t *testing.T) (*bench, *fakeAnalyzer) {
 	b.app.Dial = func(entropy.ClientConfig) (cli.Client, error) { return f, nil }
 	ended := noon.Add(-time.Minute)
 	f.found = []entropy.Deviation{
-		{ID: "ent-1", EntityID: "supplier:3", DeviationAttrs: entropy.DeviationAttrs{Step: "process", Channel: "location", Direction: "slower", Bits: 25.24, At: *ago(time.Hour),
-			Why: []string{"slower: the median is now 2.76 s, normally 903 ms (× 2.94)"}, Examples: []string{}, Suggested: []entropy.SuggestedAction{}}, Open: true},
-		{ID: "ent-2", EntityID: "evil:\x1b[31m" + strings.Repeat("x", 60), DeviationAttrs: entropy.DeviationAttrs{Step: "a\nb", Channel: "missing", Bits: 10.5, At: *ago(2 * time.Hour)}, EndedAt: &ended, Ended: "came"},
+		{ID: "ent-1", EntityID: "supplier:3", DeviationAttrs: analysis.DeviationAttrs{Step: "process", Channel: "location", Direction: "slower", Bits: 25.24, At: *ago(time.Hour),
+			Why: []string{"slower: the median is now 2.76 s, normally 903 ms (× 2.94)"}, Examples: []string{}, Suggested: []analysis.SuggestedAction{}}, Open: true},
+		{ID: "ent-2", EntityID: "evil:\x1b[31m" + strings.Repeat("x", 60), DeviationAttrs: analysis.DeviationAttrs{Step: "a\nb", Channel: "missing", Bits: 10.5, At: *ago(2 * time.Hour)}, EndedAt: &ended, Ended: "came"},
 	}
-	f.status = entropy.EntropyStatus{State: entropy.EntropyLive, Phi: 3.32, Health: entropy.EntropyHealth{Events: 62033, Series: 84}, Kinds: []entropy.KindEntropy{{Kind: "supplier", Phi: 3.32, Events: 102}}}
+	f.status = entropy.EntropyStatus{State: entropy.EntropyLive, Phi: 3.32, Health: analysis.EntropyHealth{Events: 62033, Series: 84}, Kinds: []analysis.KindEntropy{{Kind: "supplier", Phi: 3.32, Events: 102}}}
 	for i := range 200 {
-		f.status.Hours = append(f.status.Hours, entropy.PhiPoint{At: noon.Add(time.Duration(i-200) * time.Hour), Phi: 3 + float64(i%24)/24, Events: 10})
+		f.status.Hours = append(f.status.Hours, analysis.PhiPoint{At: noon.Add(time.Duration(i-200) * time.Hour), Phi: 3 + float64(i%24)/24, Events: 10})
 	}
 	return b, f
 }
@@ -181,7 +183,7 @@ func TestSurpriseFlags(t *testing.T) {
 	if b.run("surprise"); !strings.Contains(b.stdout.String(), "no anomalies in 62033 events") {
 		t.Errorf("%s", b.stdout.String())
 	}
-	f.status.State, f.status.Row, f.status.LastRow = entropy.EntropyRebuilding, 7, 70
+	f.status.State, f.status.Row, f.status.LastRow = analysis.EntropyRebuilding, 7, 70
 	if b.run("surprise"); !strings.Contains(b.stdout.String(), "row 7 of 70") {
 		t.Errorf("%s", b.stdout.String())
 	}

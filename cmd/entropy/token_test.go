@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -26,7 +26,7 @@ func TestJoinAsAPersonDoes(t *testing.T) {
 	}
 	b := r.client(t, data)
 	token := strings.TrimSpace(b.ok(t, "token", "create", "--role", "join", "--uses", "1", "--ttl", "1h", "--note", "for lab-1"))
-	ticket, err := entropy.ParseTicket(token)
+	ticket, err := auth.ParseTicket(token)
 	if err != nil {
 		t.Fatalf("%q: %v", token, err)
 	}
@@ -38,7 +38,7 @@ func TestJoinAsAPersonDoes(t *testing.T) {
 	await.Until(t, "the worker does not join", func() bool { return b.run("workers") == 0 && strings.Contains(b.stdout.String(), "lab-1") })
 	b.ok(t, "submit", "--wait", "--wait-timeout", "30s", "--", "true")
 
-	var tokens []entropy.TokenInfo
+	var tokens []auth.TokenInfo
 	if err := json.Unmarshal([]byte(b.ok(t, "token", "ls", "-o", "json")), &tokens); err != nil || len(tokens) != 3 {
 		t.Fatalf("%+v %v", tokens, err)
 	}
@@ -110,7 +110,7 @@ func TestTheLocalAuthority(t *testing.T) {
 	if code := b.run("status", "--server", "https://198.51.100.7:7600"); code != 0 || b.dialed.RootCAs != nil {
 		t.Errorf("for another host: exit %d, %v", code, b.dialed.RootCAs)
 	}
-	b.env["ENTROPY_TOKEN"] = entropy.Ticket{ClusterID: "c", CAPin: strings.Repeat("ab", 32), Secret: "s"}.String()
+	b.env["ENTROPY_TOKEN"] = auth.Ticket{ClusterID: "c", CAPin: strings.Repeat("ab", 32), Secret: "s"}.String()
 	if code := b.run("status", "--server", "https://127.0.0.1:7600"); code != 0 || b.dialed.RootCAs != nil {
 		t.Errorf("with a pinned token: exit %d, %v", code, b.dialed.RootCAs)
 	}

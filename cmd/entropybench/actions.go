@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/fabric"
@@ -32,7 +33,7 @@ func actions(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(entropy.WithPrincipal(ctx, entropy.Principal{Role: entropy.RoleAdmin, Name: "bench"}))
+	ctx, cancel := context.WithCancel(core.WithPrincipal(ctx, core.Principal{Role: core.RoleAdmin, Name: "bench"}))
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()

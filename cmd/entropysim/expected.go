@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/sim/study"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/peers"
 )
 
@@ -42,11 +43,11 @@ func expectedCommand(args []string, stdout, stderr io.Writer) int {
 // coverage replays a workload and counts the jobs for which a range of durations was forecast. It also counts how many
 // of them ran shorter than that range, and how many longer. Each job starts on submission, and its forecast uses only
 // the jobs that have ended by then.
-func coverage(jobs study.Workload) (stated, below, above int) {
+func coverage(workload study.Workload) (stated, below, above int) {
 	m, epoch := peers.New(), time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	var ending []*entropy.Job // sorted by end time
-	for i := range jobs {
-		row := &jobs[i]
+	for i := range workload {
+		row := &workload[i]
 		now := epoch.Add(row.Submit)
 		for ; len(ending) > 0 && !ending[0].FinishedAt.After(now); ending = ending[1:] {
 			m.Job(ending[0], *ending[0].FinishedAt)
@@ -61,7 +62,7 @@ func coverage(jobs study.Workload) (stated, below, above int) {
 			}
 		}
 		done, end := j, now.Add(row.Runtime)
-		j.Lease, j.Attempts = &entropy.Lease{AssignmentID: "a"}, []entropy.Attempt{{AssignmentID: "a", StartedAt: &now}}
+		j.Lease, j.Attempts = &jobs.Lease{AssignmentID: "a"}, []entropy.Attempt{{AssignmentID: "a", StartedAt: &now}}
 		m.Job(&j, now)
 		done.State, done.FinishedAt, done.Attempts = entropy.Succeeded, &end,
 			[]entropy.Attempt{{AssignmentID: "a", StartedAt: &now, EndedAt: &end, End: entropy.EndSucceeded}}

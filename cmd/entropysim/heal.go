@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropysim/internal/healsim"
 )
 
@@ -207,7 +208,7 @@ func soundFleets(stdout io.Writer, seeds, days int) {
 	fmt.Fprintf(stdout, "\nSound workers, remedies on\n")
 	lab, wronged := healsim.HealthyLab(1, days)
 	fmt.Fprintf(stdout, "mixed lab     %d days: %d brakes for users without failures there, %d quarantines, %d slow and %d fast workers, %d stuck jobs\n", days,
-		wronged, lab.Applied[entropy.CommandQuarantineForTenant], lab.Count(entropy.ChannelSlow), lab.Count(entropy.ChannelFast), lab.Count(entropy.ChannelStuck))
+		wronged, lab.Applied[analysis.CommandQuarantineForTenant], lab.Count(entropy.ChannelSlow), lab.Count(analysis.ChannelFast), lab.Count(analysis.ChannelStuck))
 	for _, row := range []struct {
 		name  string
 		fault healsim.Fault
@@ -215,7 +216,7 @@ func soundFleets(stdout io.Writer, seeds, days int) {
 		w := healsim.Fleet{Workers: 3, Usual: 10 * time.Minute}.World(true, 1, row.fault)
 		batches := w.RunFor(healsim.Sweep, time.Duration(days)*24*time.Hour)
 		fmt.Fprintf(stdout, "%-13s %d days, %d jobs: %d quarantines, %d slow workers, %d stuck jobs;", row.name, days, batches*healsim.Members,
-			w.Applied[entropy.CommandQuarantineForTenant], w.Count(entropy.ChannelSlow), w.Count(entropy.ChannelStuck))
+			w.Applied[analysis.CommandQuarantineForTenant], w.Count(entropy.ChannelSlow), w.Count(analysis.ChannelStuck))
 		hours, peerAlarms, anomalies := max(1, seeds/10), 0, 0
 		for _, fleet := range healsim.Fleets {
 			for seed := range hours {

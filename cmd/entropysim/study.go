@@ -15,6 +15,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/sim/study"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
@@ -67,7 +70,7 @@ type studyOptions struct {
 }
 
 // noPreemption is a value above every valid priority, which disables preemption.
-const noPreemption = entropy.MaxPriority + 1
+const noPreemption = jobs.MaxPriority + 1
 
 // span defines a duration flag that also accepts days.
 func span(f *flag.FlagSet, to *time.Duration, name string, value time.Duration, usage string) {
@@ -76,7 +79,7 @@ func span(f *flag.FlagSet, to *time.Duration, name string, value time.Duration, 
 		usage += " (default " + value.String() + ")"
 	}
 	f.Func(name, usage, func(text string) (err error) {
-		*to, err = entropy.ParseDuration(text)
+		*to, err = core.ParseDuration(text)
 		return err
 	})
 }
@@ -101,8 +104,8 @@ func studyCommand(args []string, stdout, stderr io.Writer) int {
 	f.StringVar(&o.fleet, "fleet", "", "a mix of different `workers`, such as \"4 slots=8 mem=64Gi gpus=2 rack=a; 16 slots=4\"")
 	f.BoolVar(&o.cfg.Spread, "pool", false, "let a job span several workers")
 	f.StringVar(&o.policies, "policy", "fabric", "comma-separated policies: "+study.PolicyNames())
-	span(f, &o.aging, "aging", entropy.DefaultAgingStep, "waiting `time` that raises a job's priority by one")
-	span(f, &o.reserve, "reserve-after", entropy.DefaultReserveAfter, "waiting `time` after which a job reserves a worker (policy fabric)")
+	span(f, &o.aging, "aging", service.DefaultAgingStep, "waiting `time` that raises a job's priority by one")
+	span(f, &o.reserve, "reserve-after", service.DefaultReserveAfter, "waiting `time` after which a job reserves a worker (policy fabric)")
 	f.IntVar(&o.preempt, "preempt", noPreemption, "jobs of at least this priority preempt others (policy fabric)")
 	span(f, &o.cfg.Grace, "grace", 5*time.Second, "`time` that a preempted job gets to stop")
 	f.Float64Var(&o.cfg.Fail, "fail", 0, "fraction of attempts that fail and are retried")
@@ -157,18 +160,18 @@ func (o *studyOptions) check() (err error) {
 	if o.draw.Jobs < 1 || o.draw.Jobs > 1e8 || !(o.draw.Rate >= 0) || !(o.draw.Spread >= 0 && o.draw.Spread < 10) || o.draw.Runtime <= 0 {
 		return fmt.Errorf("out of range: -jobs must be from 1 to 100000000, -rate at least 0, -runtime positive, and -spread at least 0 and below 10")
 	}
-	if o.draw.Priorities < 0 || o.draw.Priorities > entropy.MaxPriority || o.draw.CPUs < 0 || o.draw.Tenants < 1 {
-		return fmt.Errorf("out of range: -priorities must be from 0 to %d, -job-cpus at least 0, and -tenants at least 1", entropy.MaxPriority)
+	if o.draw.Priorities < 0 || o.draw.Priorities > jobs.MaxPriority || o.draw.CPUs < 0 || o.draw.Tenants < 1 {
+		return fmt.Errorf("out of range: -priorities must be from 0 to %d, -job-cpus at least 0, and -tenants at least 1", jobs.MaxPriority)
 	}
 	if o.cpus != "" {
-		if o.cfg.CPUs, err = entropy.ParseAmount(o.cpus); err != nil {
+		if o.cfg.CPUs, err = jobs.ParseAmount(o.cpus); err != nil {
 			return fmt.Errorf("-cpus: %w", err)
 		}
 	}
-	if o.cfg.GPUs, err = entropy.ParseAmount(o.gpus); err != nil {
+	if o.cfg.GPUs, err = jobs.ParseAmount(o.gpus); err != nil {
 		return fmt.Errorf("-gpus: %w", err)
 	}
-	if o.cfg.Memory, err = entropy.ParseAmount(o.mem); err != nil {
+	if o.cfg.Memory, err = jobs.ParseAmount(o.mem); err != nil {
 		return fmt.Errorf("-mem: %w", err)
 	}
 	if o.cfg.Fleet, err = study.ParseFleet(o.fleet); err != nil {

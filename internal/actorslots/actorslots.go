@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Label is the worker label that holds the number of actor slots. A worker without any omits it.
@@ -17,13 +18,13 @@ const Label = "entropy.actor-slots"
 const Max = 100_000
 
 // Of returns how many actor slots a worker has.
-func Of(w *entropy.Worker) int {
+func Of(w *jobs.Worker) int {
 	n, _ := strconv.Atoi(w.Labels[Label]) // anything but a number means none
 	return min(max(n, 0), Max)
 }
 
 // Usable returns how many of a worker's actor slots may be used. On probation it runs one job at a time, so none may.
-func Usable(w *entropy.Worker) int {
+func Usable(w *jobs.Worker) int {
 	if w.Probation > 0 {
 		return 0
 	}

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
 
@@ -30,17 +31,17 @@ func CertifiedIn(dir string, conf entropy.ClientConfig) entropy.ClientConfig {
 	plain := conf
 	conf.Certificate = (&identity.ClientCertificate{KeyFile: filepath.Join(dir, identity.ClientKeyFile), CertFile: filepath.Join(dir, "client-"+c.ID+".pem"),
 		Fetch: func(ctx context.Context, csr string) (string, error) {
-			cert, err := Certify(ctx, plain, entropy.CertificateRequest{CSR: csr})
+			cert, err := Certify(ctx, plain, auth.CertificateRequest{CSR: csr})
 			return cert.Certificate, err
 		}}).Get
 	return conf
 }
 
 // Certify requests a client certificate, over a connection that does not present one.
-func Certify(ctx context.Context, conf entropy.ClientConfig, r entropy.CertificateRequest) (entropy.Certificate, error) {
+func Certify(ctx context.Context, conf entropy.ClientConfig, r auth.CertificateRequest) (auth.Certificate, error) {
 	client, err := entropy.NewClient(conf)
 	if err != nil {
-		return entropy.Certificate{}, err
+		return auth.Certificate{}, err
 	}
 	defer client.CloseIdle()
 	return client.Certify(ctx, r)

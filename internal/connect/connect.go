@@ -17,6 +17,9 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/internal/files/smallfile"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
@@ -67,8 +70,8 @@ func (f *Finder) Client() (entropy.ClientConfig, error) {
 }
 
 // Spawner returns the attempt that this program runs in, or the zero value outside of a job.
-func (f *Finder) Spawner() entropy.Spawner {
-	return entropy.Spawner{JobID: entropy.JobID(f.Getenv("ENTROPY_JOB_ID")), AssignmentID: entropy.AssignmentID(f.Getenv("ENTROPY_ASSIGNMENT_ID"))}
+func (f *Finder) Spawner() jobs.Spawner {
+	return jobs.Spawner{JobID: entropy.JobID(f.Getenv("ENTROPY_JOB_ID")), AssignmentID: entropy.AssignmentID(f.Getenv("ENTROPY_ASSIGNMENT_ID"))}
 }
 
 // DataDir returns the default data directory of a control plane: $XDG_STATE_HOME/entropy if that variable is set,
@@ -157,7 +160,7 @@ func (f *Finder) Roots(server, token string) (*x509.CertPool, error) {
 	if file := cmp.Or(f.CAFile, f.Getenv("ENTROPY_CA_FILE")); file != "" {
 		return ReadRoots(file)
 	}
-	if entropy.IsTicket(token) || !OnLoopback(server) {
+	if auth.IsTicket(token) || !OnLoopback(server) {
 		return nil, nil
 	}
 	dir, err := f.ControlDir()
@@ -300,5 +303,5 @@ func OnLoopback(server string) bool {
 // IsJobToken reports whether text is the token of an actor's attempt.
 func IsJobToken(text string) bool {
 	c, err := identity.Parse(strings.TrimSpace(text))
-	return err == nil && c.Role == entropy.RoleJob
+	return err == nil && c.Role == core.RoleJob
 }

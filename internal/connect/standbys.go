@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/internal/files/serverlist"
 	"github.com/entropy-fabric/entropy/internal/host/locate"
 )
@@ -31,7 +32,7 @@ func (f *Finder) withStandbys(conf entropy.ClientConfig) entropy.ClientConfig {
 // discover returns the URLs on the local networks that claim to serve the login's cluster. A login on loopback is for a
 // tunnel or a private cluster, and does not search, unless it has the default address, as on a cluster's first machine.
 func (l Login) discover(ctx context.Context) (servers []string) {
-	ticket, err := entropy.ParseTicket(l.Token)
+	ticket, err := auth.ParseTicket(l.Token)
 	if err != nil || OnLoopback(l.Server) && !strings.HasSuffix(l.Server, "://"+DefaultListen) {
 		return nil
 	}

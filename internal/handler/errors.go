@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // exitError is an error with instructions for the job's retry policy.
@@ -48,5 +48,5 @@ func RetryAfter(err error, d time.Duration) error {
 // Snooze wraps an error so that the attempt does not count toward the retry limit, and the next one starts after d.
 // Its message is shown only if the job fails because of it.
 func Snooze(err error, d time.Duration) error {
-	return &exitError{error: err, code: entropy.ExitSnooze, after: d, snooze: true}
+	return &exitError{error: err, code: jobs.ExitSnooze, after: d, snooze: true}
 }

@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -46,7 +47,7 @@ func (a *Attempt) Term(reason entropy.Reason) {
 // Call runs the handler, unless the attempt was already stopped, and records its result or
 // error in c. The stack trace of a panic goes to the writer that stderr returns.
 // If the handler calls [runtime.Goexit], Call records a failure and does not return.
-func (a *Attempt) Call(c *entropy.Completion, do func(context.Context) (any, error), stderr func() io.Writer) {
+func (a *Attempt) Call(c *jobs.Completion, do func(context.Context) (any, error), stderr func() io.Writer) {
 	if a.ctx.Err() != nil {
 		return
 	}
@@ -64,7 +65,7 @@ func (a *Attempt) Call(c *entropy.Completion, do func(context.Context) (any, err
 	if result, err = encode(do(a.ctx)); err != nil {
 		return
 	}
-	c.Outcome, c.Result = entropy.OutcomeSucceeded, result
+	c.Outcome, c.Result = jobs.OutcomeSucceeded, result
 }
 
 // encode returns a handler's result as JSON.
@@ -76,35 +77,35 @@ func encode(result any, err error) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot encode the handler's result as JSON: %w", err)
 	}
-	if len(b) > entropy.MaxResult {
-		return nil, fmt.Errorf("the handler's result has %d bytes, at most %d are allowed; write an artifact instead", len(b), entropy.MaxResult)
+	if len(b) > jobs.MaxResult {
+		return nil, fmt.Errorf("the handler's result has %d bytes, at most %d are allowed; write an artifact instead", len(b), jobs.MaxResult)
 	}
 	return b, nil
 }
 
 // End ends the attempt. If it was stopped, the reason replaces the outcome in c.
-func (a *Attempt) End(c *entropy.Completion, runTimeout entropy.Duration) {
+func (a *Attempt) End(c *jobs.Completion, runTimeout entropy.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.ended = true
 	a.cancel(nil)
 	switch {
 	case a.reason == entropy.ReasonTimeout:
-		c.Outcome, c.Reason, c.Result = entropy.OutcomeFailed, a.reason, nil
+		c.Outcome, c.Reason, c.Result = jobs.OutcomeFailed, a.reason, nil
 		c.Message = "it exceeded its run timeout of " + runTimeout.String()
 	case a.reason != "":
-		c.Outcome, c.Reason, c.Result = entropy.OutcomeStopped, a.reason, nil
+		c.Outcome, c.Reason, c.Result = jobs.OutcomeStopped, a.reason, nil
 		c.Message = "stopped by the worker: " + string(a.reason)
 	}
 }
 
-func fail(c *entropy.Completion, err error) {
+func fail(c *jobs.Completion, err error) {
 	code := 1
 	if e, ok := errors.AsType[*exitError](err); ok {
 		code, c.Permanent, c.Snooze, c.RetryAfter = e.code, e.permanent, e.snooze, entropy.Duration(max(e.after, 0))
 	}
-	c.Outcome, c.Reason, c.ExitCode, c.Message = entropy.OutcomeFailed, entropy.ReasonExit, &code, Cut(err.Error())
+	c.Outcome, c.Reason, c.ExitCode, c.Message = jobs.OutcomeFailed, entropy.ReasonExit, &code, Cut(err.Error())
 }
 
-// Cut shortens a message to [entropy.MaxMessage] bytes.
-func Cut(s string) string { return human.Ellipsis(s, entropy.MaxMessage) }
+// Cut shortens a message to [jobs.MaxMessage] bytes.
+func Cut(s string) string { return human.Ellipsis(s, jobs.MaxMessage) }

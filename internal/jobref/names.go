@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/shell"
 	"github.com/entropy-fabric/entropy/internal/pages"
@@ -174,10 +176,10 @@ func (n *namesakes) newestRuns() (ids []entropy.JobID) {
 // ownJobs returns a filter for the caller's jobs. With a job's token, those are the job's children.
 func (l *lookup) ownJobs(ctx context.Context) (entropy.JobFilter, error) {
 	me, err := l.Source.Session(ctx)
-	if me.Role == entropy.RoleJob {
+	if me.Role == core.RoleJob {
 		return entropy.JobFilter{OmitEnv: true, Parent: entropy.JobID(me.Name)}, err
 	}
-	return entropy.JobFilter{OmitEnv: true, User: entropy.Principal{Role: me.Role, Name: me.Name}.String()}, err
+	return entropy.JobFilter{OmitEnv: true, User: core.Principal{Role: me.Role, Name: me.Name}.String()}, err
 }
 
 // lastJob returns the job or array that the caller submitted, retried or fired last.
@@ -210,7 +212,7 @@ func (l *lookup) lastSubmitted(ctx context.Context, filter entropy.JobFilter) (*
 		}
 		for _, j := range page.Jobs {
 			retried := j.Spec.RetryOf != "" || j.Array != nil && j.Array.Retries != nil
-			scheduled := j.Spec.Labels[entropy.LabelSchedule] != "" && !retried
+			scheduled := j.Spec.Labels[schedules.LabelSchedule] != "" && !retried
 			if filter.Selects(j) && !scheduled && j.Spec.Named == nil && (j.Parent() == "" || j.Parent() == l.Self) {
 				return j, nil
 			}
@@ -224,13 +226,13 @@ func (l *lookup) lastSubmitted(ctx context.Context, filter entropy.JobFilter) (*
 // A fired job belongs to the schedule's owner, and only its environment names who fired it. Environments are large, so
 // firedAfter reads only one page of scheduled jobs.
 func (l *lookup) firedAfter(ctx context.Context, user string, last *entropy.Job) (*entropy.Job, error) {
-	filter := entropy.JobFilter{Search: entropy.LabelSchedule + "=", Collapse: true, Limit: 100}
+	filter := entropy.JobFilter{Search: schedules.LabelSchedule + "=", Collapse: true, Limit: 100}
 	if last != nil {
 		filter.Since = last.CreatedAt
 	}
 	page, err := l.Source.Jobs(ctx, filter)
 	for _, j := range page.Jobs {
-		fired := j.Spec.Labels[entropy.LabelSchedule] != "" && j.Spec.Env[entropy.EnvFiredBy] == user && j.Spec.RetryOf == ""
+		fired := j.Spec.Labels[schedules.LabelSchedule] != "" && j.Spec.Env[schedules.EnvFiredBy] == user && j.Spec.RetryOf == ""
 		if fired && (last == nil || j.Number > last.Number) {
 			return j, nil
 		}
@@ -241,11 +243,11 @@ func (l *lookup) firedAfter(ctx context.Context, user string, last *entropy.Job)
 // jobOfSchedule returns the newest job or array of the schedule with the given name, or "". It refuses a name that
 // schedules of several tenants share.
 func (l *lookup) jobOfSchedule(ctx context.Context, name string) (entropy.JobID, error) {
-	if l.unique || entropy.ValidateID("schedule", name) != nil {
+	if l.unique || core.ValidateID("schedule", name) != nil {
 		return "", nil
 	}
-	page, err := l.Source.Jobs(ctx, entropy.JobFilter{Labels: map[string]string{entropy.LabelSchedule: name}, OmitEnv: true, Collapse: true})
-	jobs := slices.DeleteFunc(page.Jobs, func(j *entropy.Job) bool { return j.Spec.Labels[entropy.LabelSchedule] != name })
+	page, err := l.Source.Jobs(ctx, entropy.JobFilter{Labels: map[string]string{schedules.LabelSchedule: name}, OmitEnv: true, Collapse: true})
+	jobs := slices.DeleteFunc(page.Jobs, func(j *entropy.Job) bool { return j.Spec.Labels[schedules.LabelSchedule] != name })
 	if err != nil || len(jobs) == 0 {
 		return "", err
 	}

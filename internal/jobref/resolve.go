@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 )
@@ -16,7 +17,7 @@ import (
 type Source interface {
 	reruns.Source
 	NamedActor(ctx context.Context, tenant string, name jobs.ActorName) (*entropy.Job, error)
-	Session(ctx context.Context) (entropy.SessionInfo, error)
+	Session(ctx context.Context) (core.SessionInfo, error)
 }
 
 // Resolver resolves references for one caller.
@@ -49,7 +50,7 @@ type lookup struct {
 }
 
 func (l *lookup) resolve(ctx context.Context, ref string) (entropy.JobID, error) {
-	id, invalid := entropy.JobID(ref), entropy.ValidateID("job ID", ref)
+	id, invalid := entropy.JobID(ref), core.ValidateID("job ID", ref)
 	if ref == "" || IsGenerated(ref) {
 		return id, invalid
 	}
@@ -134,7 +135,7 @@ func (l *lookup) jobByNumber(ctx context.Context, ref string) (entropy.JobID, er
 // ParseActor splits KIND/NAME at its first slash. A job's name can have the same form.
 func ParseActor(ref string) (_ jobs.ActorName, ok bool) {
 	kind, name, _ := strings.Cut(ref, "/")
-	return jobs.ActorName{Kind: kind, Name: name}, name != "" && entropy.ValidateID("kind", kind) == nil
+	return jobs.ActorName{Kind: kind, Name: name}, name != "" && core.ValidateID("kind", kind) == nil
 }
 
 // ActorByName returns the newest job of the actor KIND/NAME in the caller's tenant, or "" if there is none.

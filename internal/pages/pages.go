@@ -7,6 +7,7 @@ import (
 	"iter"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // All yields the items of every page, starting at a cursor. fetch returns one page and the cursor
@@ -43,9 +44,9 @@ func Jobs(ctx context.Context, list func(context.Context, entropy.JobFilter) (en
 
 // Actions is like [Jobs], for actions.
 func Actions(ctx context.Context, list func(context.Context, entropy.ActionFilter) (entropy.ActionPage, error),
-	f entropy.ActionFilter) iter.Seq2[*entropy.Action, error] {
+	f entropy.ActionFilter) iter.Seq2[*actions.Action, error] {
 	f.Limit = cmp.Or(f.Limit, entropy.MaxBatch)
-	return All(f.Cursor, func(cursor string) ([]*entropy.Action, string, error) {
+	return All(f.Cursor, func(cursor string) ([]*actions.Action, string, error) {
 		f.Cursor = cursor
 		page, err := list(ctx, f)
 		return page.Actions, page.Next, err

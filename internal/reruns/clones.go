@@ -4,19 +4,20 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // MergeClones records that a job is a rerun of an older job if it is a copy made as by "entropy clone --after". Such a copy
 // has the same spec as the older job, but waits for a different run of the same dependency. The jobs must be fully loaded,
 // already indexed, and ordered oldest first. The second argument must map all runs of one dependency to the same ID.
-func (x *Index) MergeClones(jobs []*entropy.Job, work map[entropy.JobID]entropy.JobID) error {
+func (x *Index) MergeClones(list []*entropy.Job, work map[entropy.JobID]entropy.JobID) error {
 	waiting := make(map[string][]*entropy.Job) // the jobs that have no clone yet, by hash
-	for _, j := range jobs {
+	for _, j := range list {
 		if j.Spec.RetryOf != "" {
 			continue
 		}
 		spec := j.Spec
-		spec.After, spec.NotBefore, spec.NotAfter = entropy.SubmittedDependencies(spec.After), nil, nil
+		spec.After, spec.NotBefore, spec.NotAfter = jobs.SubmittedDependencies(spec.After), nil, nil
 		for i, d := range spec.After {
 			if id, ok := work[d.Job]; ok {
 				spec.After[i].Job = id

@@ -8,12 +8,13 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/joblabel"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // LabelFirstRun is the label on a retry that identifies the original job, so that its retries can be looked up. The
-// retries of an array's members have [entropy.LabelRetryOf] instead.
+// retries of an array's members have [jobs.LabelRetryOf] instead.
 const LabelFirstRun = joblabel.FirstRun
 
 // FirstRun returns the value of [LabelFirstRun] for a retry of the given job, or "" if the retry gets no such label.
@@ -75,7 +76,7 @@ func (x *Index) Runs(ctx context.Context, j *entropy.Job) ([]*entropy.Job, error
 		run := x.Known(j)[i]
 		l := listing{run.TenantName(), LabelFirstRun, FirstRun(run)}
 		if array := run.OriginalArray(); array != "" {
-			l.label, l.value = entropy.LabelRetryOf, string(array)
+			l.label, l.value = jobs.LabelRetryOf, string(array)
 		}
 		if l.value == "" || x.listed[l] {
 			continue

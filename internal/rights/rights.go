@@ -11,21 +11,24 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/settings/vaultref"
 )
 
 // User returns the name in a recorded principal such as "person:alice". It reports false for a
 // shared token, a schedule or an executor.
 func User(principal string) (name string, ok bool) {
-	return strings.CutPrefix(principal, string(entropy.RolePerson)+":")
+	return strings.CutPrefix(principal, string(core.RolePerson)+":")
 }
 
 // Holder returns the principal, such as "person:alice", to which calls made with the token are attributed.
-func Holder(t *entropy.TokenInfo) string {
-	if t.Role == entropy.RolePerson {
-		return entropy.Principal{Role: t.Role, Name: t.Name}.String()
+func Holder(t *auth.TokenInfo) string {
+	if t.Role == core.RolePerson {
+		return core.Principal{Role: t.Role, Name: t.Name}.String()
 	}
-	return entropy.Principal{Role: t.Role, Name: t.ID}.String()
+	return core.Principal{Role: t.Role, Name: t.ID}.String()
 }
 
 // Describe formats a recorded user or shared token for use in a message.
@@ -38,13 +41,13 @@ func Describe(principal string) string {
 
 // Is reports whether the caller is the principal named in a record that was made at the given time. A user who was
 // created after that time is a different person, even if the name is the same.
-func Is(who entropy.Principal, principal string, at time.Time) bool {
+func Is(who core.Principal, principal string, at time.Time) bool {
 	return who.String() == principal && !at.Before(who.Since)
 }
 
 // Scope returns the namespace of a caller's idempotency keys. It includes the user's creation time, because a removed
 // user with the same name may have used the same keys.
-func Scope(who entropy.Principal) string {
+func Scope(who core.Principal) string {
 	if who.Since.IsZero() {
 		return who.String()
 	}
@@ -67,13 +70,13 @@ func NotFound(tenant, kind, id string) error {
 }
 
 // Tenant returns the tenant of a job with this spec.
-func Tenant(spec *entropy.JobSpec) string { return cmp.Or(spec.Tenant, entropy.DefaultTenant) }
+func Tenant(spec *entropy.JobSpec) string { return cmp.Or(spec.Tenant, jobs.DefaultTenant) }
 
 // CheckTenant returns an error if the caller is confined to another tenant.
-func CheckTenant(who entropy.Principal, tenant string) error {
+func CheckTenant(who core.Principal, tenant string) error {
 	switch within := who.Within(); {
 	case within == "" || tenant == within:
-	case who.Role == entropy.RoleJob:
+	case who.Role == core.RoleJob:
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: job %s and its children belong to its tenant %s, not %.64s", who.Name, within, tenant)
 	default:
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: you belong to tenant %s, not %.64s", within, tenant).
@@ -83,13 +86,13 @@ func CheckTenant(who entropy.Principal, tenant string) error {
 }
 
 // CheckSecrets returns an error unless the caller may set and use a tenant's stored secrets.
-func CheckSecrets(who entropy.Principal, tenant string) error {
+func CheckSecrets(who core.Principal, tenant string) error {
 	switch {
 	case tenant == vaultref.Tenant && !IsAdmin(who):
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: only admins manage the secrets of %s", tenant)
-	case who.Role != entropy.RolePerson && who.Role != entropy.RoleJob, who.Level == entropy.RoleAdmin:
+	case who.Role != core.RolePerson && who.Role != core.RoleJob, who.Level == core.RoleAdmin:
 		return nil
-	case tenant == who.Tenant, tenant == entropy.DefaultTenant && who.Level == entropy.RoleOperator:
+	case tenant == who.Tenant, tenant == jobs.DefaultTenant && who.Level == core.RoleOperator:
 		return nil
 	}
 	return entropy.Errorf(entropy.CodeForbidden, "permission denied: the secrets of tenant %.64s are not available to user %s of tenant %s",
@@ -97,8 +100,8 @@ func CheckSecrets(who entropy.Principal, tenant string) error {
 }
 
 // CheckOwner returns an error unless the caller's role and tenant allow a job with this spec.
-func CheckOwner(who entropy.Principal, spec *entropy.JobSpec) error {
-	if who.Level == entropy.RoleViewer {
+func CheckOwner(who core.Principal, spec *entropy.JobSpec) error {
+	if who.Level == core.RoleViewer {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: user %s has role viewer and cannot submit jobs", who.Name)
 	}
 	tenant := Tenant(spec)
@@ -106,7 +109,7 @@ func CheckOwner(who entropy.Principal, spec *entropy.JobSpec) error {
 		return err
 	}
 	for _, ref := range spec.Secrets {
-		if !strings.HasPrefix(ref, entropy.SecretFile) {
+		if !strings.HasPrefix(ref, jobs.SecretFile) {
 			return CheckSecrets(who, tenant)
 		}
 	}
@@ -114,7 +117,7 @@ func CheckOwner(who entropy.Principal, spec *entropy.JobSpec) error {
 }
 
 // CheckAuthor is like [CheckOwner], for the job or action that a schedule creates.
-func CheckAuthor(who entropy.Principal, s *entropy.ScheduleSpec) error {
+func CheckAuthor(who core.Principal, s *entropy.ScheduleSpec) error {
 	if len(s.Action) > 0 && who.Within() != "" {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: role user can schedule jobs but not actions").
 			WithHint("ask an operator to create this schedule")
@@ -123,6 +126,6 @@ func CheckAuthor(who entropy.Principal, s *entropy.ScheduleSpec) error {
 }
 
 // IsAdmin reports whether the caller is an administrator, or the program that embeds the control plane.
-func IsAdmin(who entropy.Principal) bool {
-	return who.Role == "" || who.Role == entropy.RoleAdmin || who.Role == entropy.RolePerson && who.Level == entropy.RoleAdmin
+func IsAdmin(who core.Principal) bool {
+	return who.Role == "" || who.Role == core.RoleAdmin || who.Role == core.RolePerson && who.Level == core.RoleAdmin
 }

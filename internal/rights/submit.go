@@ -7,12 +7,14 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 )
 
 // Submitter is a caller that submits jobs.
 type Submitter struct {
-	Who   entropy.Principal
+	Who   core.Principal
 	Actor *entropy.Job // the job that the token belongs to; required if Who is a job token
 	Find  func(context.Context, entropy.JobID) (*entropy.Job, error)
 }
@@ -35,7 +37,7 @@ func (s Submitter) Confine(ctx context.Context, call []entropy.Submission) error
 
 // CheckPriority rejects a priority above a user's or actor's limit. Operators may exceed the limit.
 func (s Submitter) CheckPriority(policy *entropy.Policy, priority int) error {
-	if s.Who.Role == entropy.RoleJob {
+	if s.Who.Role == core.RoleJob {
 		if err := s.Actor.CheckChildPriority(priority); err != nil {
 			return err
 		}
@@ -73,7 +75,7 @@ func (s Submitter) checkReferences(ctx context.Context, spec *entropy.JobSpec, c
 	if s.Who.Within() == "" {
 		return nil
 	}
-	for _, d := range append([]entropy.Dependency{{Job: spec.RetryOf}}, spec.After[:min(len(spec.After), entropy.MaxAfter)]...) {
+	for _, d := range append([]entropy.Dependency{{Job: spec.RetryOf}}, spec.After[:min(len(spec.After), jobs.MaxAfter)]...) {
 		if reached[d.Job] {
 			continue
 		}
@@ -82,7 +84,7 @@ func (s Submitter) checkReferences(ctx context.Context, spec *entropy.JobSpec, c
 		case err != nil && !missing:
 			return err
 		case missing && creates(call, d.Job): // allow a job that this call creates, but only if its ID is not already taken
-		case s.Who.Role == entropy.RoleJob && (missing || j.ID != s.Actor.ID && !j.DescendsFrom(s.Actor)):
+		case s.Who.Role == core.RoleJob && (missing || j.ID != s.Actor.ID && !j.DescendsFrom(s.Actor)):
 			return entropy.Errorf(entropy.CodeNotFound, "job %.64s is not a descendant of job %s, whose token makes this request", d.Job, s.Actor.ID)
 		case missing || j.TenantName() != s.Who.Within():
 			return NotFound(s.Who.Within(), "job", string(d.Job))

@@ -5,6 +5,9 @@ import (
 	"maps"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 )
 
 // Records reads the jobs and schedules from which a job got its environment variables.
@@ -15,7 +18,7 @@ type Records interface {
 
 // IsPublicVariable reports whether the control plane sets an environment variable, so that it holds no secret.
 func IsPublicVariable(name string) bool {
-	return name == entropy.EnvIndex || name == entropy.EnvSchedule || name == entropy.EnvScheduledAt || name == entropy.EnvFiredBy
+	return name == jobs.EnvIndex || name == schedules.EnvSchedule || name == schedules.EnvScheduledAt || name == schedules.EnvFiredBy
 }
 
 // maxRetries bounds the chain of retries that SetVariables follows.
@@ -24,7 +27,7 @@ const maxRetries = 100
 // SetVariables reports whether all of a job's environment variables came from the caller. The caller must have
 // submitted the original job or written its schedule, and must have made every retry that changed the variables. It
 // returns false if the records needed to check this are gone.
-func SetVariables(ctx context.Context, records Records, who entropy.Principal, j *entropy.Job) bool {
+func SetVariables(ctx context.Context, records Records, who core.Principal, j *entropy.Job) bool {
 	for n := 0; j.Spec.RetryOf != "" && j.Spec.Named == nil; n++ { // a named actor has the variables of its kind
 		old, err := records.Job(ctx, j.Spec.RetryOf)
 		if err != nil || Newer(old, j) || n == maxRetries {
@@ -37,10 +40,10 @@ func SetVariables(ctx context.Context, records Records, who entropy.Principal, j
 		}
 		j = old
 	}
-	name, scheduled := j.Spec.Labels[entropy.LabelSchedule]
-	_, timed := j.Spec.Env[entropy.EnvScheduledAt]
-	_, fired := j.Spec.Env[entropy.EnvFiredBy]
-	if _, person := User(j.Principal); !scheduled || j.Spec.Env[entropy.EnvSchedule] != name || fired || timed && person {
+	name, scheduled := j.Spec.Labels[schedules.LabelSchedule]
+	_, timed := j.Spec.Env[schedules.EnvScheduledAt]
+	_, fired := j.Spec.Env[schedules.EnvFiredBy]
+	if _, person := User(j.Principal); !scheduled || j.Spec.Env[schedules.EnvSchedule] != name || fired || timed && person {
 		own, _ := Owns(ctx, records, who, j)
 		return own
 	}
@@ -54,7 +57,7 @@ func SetVariables(ctx context.Context, records Records, who entropy.Principal, j
 }
 
 // Owns reports whether the caller owns a job, and is not a later user with the owner's name. It returns false on error.
-func Owns(ctx context.Context, records Records, who entropy.Principal, j *entropy.Job) (bool, error) {
+func Owns(ctx context.Context, records Records, who core.Principal, j *entropy.Job) (bool, error) {
 	if own := Is(who, j.Principal, j.OwnedSince()); !own || who.Since.IsZero() {
 		return own, nil
 	}
@@ -65,7 +68,7 @@ func Owns(ctx context.Context, records Records, who entropy.Principal, j *entrop
 // Submitted returns the record whose CreatedAt is the time at which j was submitted. That is usually j itself. Large
 // arrays create their members in batches, so for a member beyond the first batch it returns the array.
 func Submitted(ctx context.Context, records Records, j *entropy.Job) (*entropy.Job, error) {
-	if m := j.Spec.Array; m != nil && m.Index >= entropy.ArrayPiece {
+	if m := j.Spec.Array; m != nil && m.Index >= jobs.ArrayPiece {
 		return records.Job(ctx, m.Of)
 	}
 	return j, nil

@@ -8,12 +8,12 @@ package storagerows
 import (
 	"context"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // UnprunedAllowance is how many bytes of a tenant's records may await a prune, however small its quota. It is the size of
 // a full mailbox. Only tests change it, before they start a control plane.
-var UnprunedAllowance int64 = entropy.MaxMailboxBytes
+var UnprunedAllowance int64 = jobs.MaxMailboxBytes
 
 // Row is a key and its JSON value. The key of a job or an action is its entity ID.
 type Row struct {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 )
@@ -203,8 +204,8 @@ func TestSort(t *testing.T) {
 }
 
 func TestHiddenParameters(t *testing.T) {
-	j := &entropy.Job{Spec: entropy.JobSpec{Env: map[string]string{entropy.EnvLine: "secret"}}}
-	shown := &entropy.Job{Spec: entropy.JobSpec{Env: map[string]string{entropy.EnvLine: redact.Hidden}}}
+	j := &entropy.Job{Spec: entropy.JobSpec{Env: map[string]string{jobs.EnvLine: "secret"}}}
+	shown := &entropy.Job{Spec: entropy.JobSpec{Env: map[string]string{jobs.EnvLine: redact.Hidden}}}
 	m, err := Read(t.Context(), nil, 0, j, shown, time.Time{})
 	if table := NewTable([]Member{m}); err != nil || !table.Hidden || len(table.Parameters)+len(table.Rows[0].Values) > 0 {
 		t.Errorf("%+v, %v", table, err)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 )
@@ -43,8 +44,8 @@ func Read(ctx context.Context, logs Logs, index int, j, shown *entropy.Job, now 
 	for _, name := range j.Spec.ParamNames() {
 		m.addParam(name, shown.Spec.Env[name])
 	}
-	if _, ok := j.Spec.Env[entropy.EnvLine]; ok {
-		m.addParam("line", shown.Spec.Env[entropy.EnvLine])
+	if _, ok := j.Spec.Env[jobs.EnvLine]; ok {
+		m.addParam("line", shown.Spec.Env[jobs.EnvLine])
 	}
 	return m, err
 }

@@ -48,18 +48,6 @@ type Request struct {
 // encodedBody is a request body that is already encoded as JSON.
 type encodedBody []byte
 
-// EncodedList builds a [Request.Body] from a prefix such as `{"jobs":`, the items as an array, and a closing brace.
-func EncodedList(start string, items []json.RawMessage) any {
-	b := bytes.NewBufferString(start + "[")
-	for i, item := range items {
-		if i > 0 {
-			b.WriteByte(',')
-		}
-		b.Write(item)
-	}
-	return encodedBody(append(b.Bytes(), "]}"...))
-}
-
 func (q *Request) encode() ([]byte, error) {
 	if b, ok := q.Body.(encodedBody); ok {
 		return b, nil

@@ -5,36 +5,30 @@ import (
 	"strconv"
 
 	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
-// The root package exports and documents these headers. It repeats the values, so that go doc shows them.
-const (
-	headerEpoch    = "Entropy-Epoch"
-	headerPosition = "Entropy-Position"
-	headerPlanes   = "Entropy-Planes"
-)
-
-// sendEpoch sets a request's headerEpoch to the latest journal position that the client has seen.
+// sendEpoch sets a request's service.HeaderEpoch to the latest journal position that the client has seen.
 func (c *Client) sendEpoch(req *http.Request) {
 	c.seenMu.Lock()
 	pos := c.seen
 	c.seenMu.Unlock()
 	switch {
 	case pos.Seq > 0:
-		req.Header[headerEpoch] = []string{pos.String()}
+		req.Header[service.HeaderEpoch] = []string{pos.String()}
 	case pos.Epoch > 0:
-		req.Header[headerEpoch] = []string{strconv.FormatUint(pos.Epoch, 10)}
+		req.Header[service.HeaderEpoch] = []string{strconv.FormatUint(pos.Epoch, 10)}
 	}
 }
 
 // checkEpoch rejects a response from a superseded epoch, and records a newer epoch or position.
 func (c *Client) checkEpoch(resp *http.Response) error {
-	epoch, err := strconv.ParseUint(resp.Header.Get(headerEpoch), 10, 64)
+	epoch, err := strconv.ParseUint(resp.Header.Get(service.HeaderEpoch), 10, 64)
 	if err != nil || resp.StatusCode == http.StatusUnauthorized {
 		return nil // not a control plane, or not authenticated; checkAnswer reports the error
 	}
 	theirs := core.Position{Epoch: epoch}
-	if pos, err := core.ParsePosition(resp.Header.Get(headerPosition)); err == nil && pos.Epoch == epoch {
+	if pos, err := core.ParsePosition(resp.Header.Get(service.HeaderPosition)); err == nil && pos.Epoch == epoch {
 		theirs = pos
 	}
 	c.seenMu.Lock()

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 const (
@@ -109,7 +111,7 @@ func (c *Client) probe(ctx context.Context, server *url.URL) (status int, epoch 
 		return 0, 0, err
 	}
 	defer resp.Body.Close()
-	if n, err := strconv.ParseUint(resp.Header.Get(headerEpoch), 10, 64); err == nil {
+	if n, err := strconv.ParseUint(resp.Header.Get(service.HeaderEpoch), 10, 64); err == nil {
 		epoch = n
 	}
 	return resp.StatusCode, epoch, nil

@@ -16,6 +16,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // proves “an agent pointed at the wrong port”: the error describes the kind of server that responded.
@@ -25,7 +28,7 @@ func TestClientNotEntropy(t *testing.T) {
 	c := newClient(t, entropy.ClientConfig{Server: html.URL})
 	_, err := c.Status(t.Context())
 	wantError(t, err, entropy.CodeUnavailable, "not an Entropy control plane", "404", "7600")
-	_, err = c.Register(t.Context(), entropy.Registration{})
+	_, err = newWorker(t, entropy.ClientConfig{Server: html.URL}, "").Register(t.Context(), jobs.Registration{})
 	wantError(t, err, entropy.CodeUnavailable, "not an Entropy control plane")
 
 	object := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -66,17 +69,14 @@ func TestClientMoves(t *testing.T) {
 	}))
 	defer silent.Close()
 	defer close(gone)
-	c := newClient(t, entropy.ClientConfig{Server: silent.URL})
+	c := newWorker(t, entropy.ClientConfig{Server: silent.URL}, "")
 	waiting, other := make(chan error, 1), make(chan error, 1)
 	go func() {
-		_, err := c.Directives(t.Context(), entropy.DirectivesRequest{Wait: entropy.Duration(time.Minute)})
+		_, err := c.Directives(t.Context(), jobs.DirectivesRequest{Wait: entropy.Duration(time.Minute)})
 		waiting <- err
 	}()
 	<-arrived
-	go func() {
-		_, err := c.Status(t.Context())
-		other <- err
-	}()
+	go func() { other <- c.Probe(t.Context()) }()
 	<-arrived
 	if err := c.SetServer("http://127.0.0.1:1"); err != nil {
 		t.Fatal(err)
@@ -122,7 +122,7 @@ func TestClientTLS(t *testing.T) {
 		if r.Header.Get("Authorization") != "" {
 			secrets.Add(1)
 		}
-		w.Header().Set(entropy.HeaderAPI, "v1")
+		w.Header().Set(service.HeaderAPI, "v1")
 		w.Header().Set("Content-Type", "application/json")
 		io.WriteString(w, `{"version":"tls"}`)
 	}))
@@ -168,10 +168,10 @@ func TestClientTLS(t *testing.T) {
 func TestClientRefusesASupersededControlPlane(t *testing.T) {
 	var epoch, sent atomic.Uint64
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		e, _ := strconv.ParseUint(r.Header.Get(entropy.HeaderEpoch), 10, 64)
+		e, _ := strconv.ParseUint(r.Header.Get(service.HeaderEpoch), 10, 64)
 		sent.Store(e)
-		w.Header().Set(entropy.HeaderAPI, entropy.APIVersion)
-		w.Header().Set(entropy.HeaderEpoch, strconv.FormatUint(epoch.Load(), 10))
+		w.Header().Set(service.HeaderAPI, service.APIVersion)
+		w.Header().Set(service.HeaderEpoch, strconv.FormatUint(epoch.Load(), 10))
 		w.Header().Set("Content-Type", "application/json")
 		w.Write([]byte("{}"))
 	}))
@@ -204,8 +204,8 @@ func TestClientMovesToAStandby(t *testing.T) {
 			if r.URL.Path == "/healthz" && r.Header.Get("Authorization") != "" {
 				t.Error("a server that was not chosen got the credential")
 			}
-			w.Header().Set(entropy.HeaderAPI, entropy.APIVersion)
-			w.Header().Set(entropy.HeaderEpoch, strconv.FormatUint(epoch.Load(), 10))
+			w.Header().Set(service.HeaderAPI, service.APIVersion)
+			w.Header().Set(service.HeaderEpoch, strconv.FormatUint(epoch.Load(), 10))
 			w.Write([]byte("{}"))
 		}))
 		t.Cleanup(s.Close)
@@ -227,7 +227,7 @@ func TestClientMovesToAStandby(t *testing.T) {
 	if _, err := c.Status(t.Context()); entropy.ErrorCode(err) != entropy.CodeUnavailable || c.Server() != old.URL {
 		t.Fatalf("before the promotion it asks %s: %v", c.Server(), err)
 	}
-	epochs[2].Store(entropy.NextGeneration(5))
+	epochs[2].Store(core.NextGeneration(5))
 	if _, err := c.SetWorker(t.Context(), "w", "drain", entropy.Operation{}); err != nil || c.Server() != standby.URL+"/" {
 		t.Errorf("it asks %s, want %s: %v", c.Server(), standby.URL, err)
 	}

@@ -24,12 +24,12 @@ const (
 type reachCheck struct {
 	mu      sync.Mutex
 	running bool
-	planes  string // the control planes' addresses (see headerPlanes) at the time of the check
+	planes  string // the control planes' addresses (see service.HeaderPlanes) at the time of the check
 	reached bool
 	at      time.Time
 }
 
-// ReachReport returns the value of entropy.HeaderReach, after a new check if one is due.
+// ReachReport returns the value of service.HeaderReach, after a new check if one is due.
 func (c *Client) ReachReport(ctx context.Context) string {
 	c.announced.mu.Lock()
 	planes := c.announced.header

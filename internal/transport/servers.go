@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // endpoint is a server address, with a context that lasts while the client uses it.
@@ -54,7 +56,7 @@ func (c *Client) untilMoved(ctx context.Context) (context.Context, func()) {
 // maxStandbys bounds the addresses that a client accepts from one response or from Config.Standbys.
 const maxStandbys = 8
 
-// announcement is the latest headerPlanes that a client has received.
+// announcement is the latest service.HeaderPlanes that a client has received.
 type announcement struct {
 	mu      sync.Mutex
 	from    *url.URL // the server that sent it
@@ -120,11 +122,11 @@ func (c *Client) verifiable(servers []string) (urls []*url.URL) {
 	return urls
 }
 
-// learn records the server addresses in a response's headerPlanes, replacing those learned earlier. The header is
+// learn records the server addresses in a response's service.HeaderPlanes, replacing those learned earlier. The header is
 // empty once the control plane no longer has a standby.
 func (c *Client) learn(req *http.Request, resp *http.Response) {
-	from, header := c.base(), resp.Header.Get(headerPlanes)
-	if c.conf.ServerOnly || resp.Header.Get(headerPosition) == "" || req.URL.Host != from.Host {
+	from, header := c.base(), resp.Header.Get(service.HeaderPlanes)
+	if c.conf.ServerOnly || resp.Header.Get(service.HeaderPosition) == "" || req.URL.Host != from.Host {
 		return // accept announcements only from the server in use, and only if it accepted the credential
 	}
 	a := &c.announced
@@ -146,7 +148,7 @@ func (c *Client) learn(req *http.Request, resp *http.Response) {
 	}
 }
 
-// announcedURLs converts the addresses in a server's headerPlanes to URLs.
+// announcedURLs converts the addresses in a server's service.HeaderPlanes to URLs.
 func announcedURLs(from *url.URL, header string) (servers []string) {
 	addresses := strings.Fields(header)
 	if from.Scheme == "http" && !slices.ContainsFunc(addresses, func(a string) bool { return strings.HasSuffix(a, ":"+from.Port()) }) {

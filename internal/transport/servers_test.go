@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
@@ -38,10 +40,10 @@ func (f fakePlanes) client(t *testing.T, conf entropy.ClientConfig) *entropy.Cli
 }
 
 func announce(w http.ResponseWriter, epoch uint64, planes string) {
-	w.Header().Set(entropy.HeaderAPI, entropy.APIVersion)
-	w.Header().Set(entropy.HeaderEpoch, strconv.FormatUint(epoch, 10))
-	w.Header().Set(entropy.HeaderPosition, entropy.Position{Epoch: epoch, Seq: 1}.String())
-	w.Header().Set(entropy.HeaderPlanes, planes)
+	w.Header().Set(service.HeaderAPI, service.APIVersion)
+	w.Header().Set(service.HeaderEpoch, strconv.FormatUint(epoch, 10))
+	w.Header().Set(service.HeaderPosition, entropy.Position{Epoch: epoch, Seq: 1}.String())
+	w.Header().Set(service.HeaderPlanes, planes)
 	w.Write([]byte("{}"))
 }
 
@@ -145,19 +147,16 @@ func TestHeartbeatReportsWhetherTheStandbyIsReached(t *testing.T) {
 	defer standby.Close()
 	var report atomic.Value
 	primary := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		report.Store(r.Header.Get(entropy.HeaderReach))
+		report.Store(r.Header.Get(service.HeaderReach))
 		announce(w, 1, r.Host+" "+standby.Listener.Addr().String())
 	}))
 	defer primary.Close()
-	c, err := entropy.NewClient(entropy.ClientConfig{Server: primary.URL})
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := newWorker(t, entropy.ClientConfig{Server: primary.URL}, "")
 	for _, reached := range []bool{false, true} {
 		open.Store(reached)
 		want := strconv.FormatBool(reached) + " " + primary.Listener.Addr().String() + " " + standby.Listener.Addr().String()
 		await.Until(t, "the report "+want, func() bool {
-			_, err := c.Heartbeat(t.Context(), entropy.Heartbeat{})
+			_, err := c.Heartbeat(t.Context(), jobs.Heartbeat{})
 			return err == nil && report.Load() == want
 		})
 	}
@@ -170,12 +169,9 @@ func TestResultDoesNotWaitAtAServerThatWasLeft(t *testing.T) {
 	defer close(over)
 	next := httptest.NewServer(http.NotFoundHandler())
 	defer next.Close()
-	c, err := entropy.NewClient(entropy.ClientConfig{Server: dead.URL})
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := newWorker(t, entropy.ClientConfig{Server: dead.URL}, "")
 	go func() { <-arrived; _ = c.SetServer(next.URL) }()
-	_, err = c.Complete(t.Context(), entropy.CompleteRequest{Items: make([]entropy.Completion, 1)})
+	_, err := c.Complete(t.Context(), jobs.CompleteRequest{Items: make([]jobs.Completion, 1)})
 	if entropy.ErrorCode(err) != entropy.CodeUnknown || !strings.Contains(err.Error(), "moved") {
 		t.Errorf("the call ended with %v", err)
 	}

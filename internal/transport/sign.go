@@ -73,7 +73,7 @@ func (s *signer) sign(req *http.Request) error {
 		}
 		h.Sum(g.Body[:0])
 	}
-	call := auth.SignedCall{KeyHash: s.keyHash, Method: req.Method, Target: auth.SignedTarget(req.URL), Epoch: req.Header.Get(headerEpoch)}
+	call := auth.SignedCall{KeyHash: s.keyHash, Method: req.Method, Target: auth.SignedTarget(req.URL), Epoch: req.Header.Get(service.HeaderEpoch)}
 	if heard.key == nil {
 		g.Sign(s.key, call)
 		delete(req.Header, auth.HeaderRunKey) // may be left from an earlier try

@@ -1,4 +1,4 @@
-// Package transport carries the requests of entropy.Client, which builds them and reads their answers. It verifies the
+// Package transport carries the requests of users' and workers' clients, which build them and read their answers. It verifies the
 // server, presents credentials, finds the active control plane and follows a failover, compresses transfers, and
 // converts every failure to a [core.Error].
 package transport
@@ -25,16 +25,21 @@ import (
 	"github.com/entropy-fabric/entropy/api/service"
 )
 
-// Config has the fields of entropy.ClientConfig, which documents them and converts to this type.
+// Config configures a [Client].
 type Config struct {
+	Options
+	WorkerKey  string             // a worker's own credential, which it presents instead of Token once it has joined
+	SigningKey ed25519.PrivateKey // signs the calls that present WorkerKey
+}
+
+// Options has the fields of entropy.ClientConfig, which documents them and converts to this type.
+type Options struct {
 	Server         string
 	ServerOnly     bool
 	Standbys       func() []string
 	OnStandbys     func(servers []string)
 	Discover       func(ctx context.Context) []string
 	Token          string
-	WorkerKey      string
-	SigningKey     ed25519.PrivateKey
 	RootCAs        *x509.CertPool
 	CAPin          string
 	ClusterID      string

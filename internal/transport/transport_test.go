@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
+	"github.com/entropy-fabric/entropy/internal/workerclient"
 )
 
 // These tests go through entropy.Client, so they also check that both packages use the same header names.
@@ -23,7 +24,7 @@ import (
 func fakeServer(t *testing.T, handle http.HandlerFunc) *httptest.Server {
 	t.Helper()
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set(entropy.HeaderAPI, entropy.APIVersion)
+		w.Header().Set(service.HeaderAPI, service.APIVersion)
 		w.Header().Set("Content-Type", "application/json")
 		handle(w, r)
 	}))
@@ -34,6 +35,16 @@ func fakeServer(t *testing.T, handle http.HandlerFunc) *httptest.Server {
 func newClient(t *testing.T, conf entropy.ClientConfig) *entropy.Client {
 	t.Helper()
 	c, err := entropy.NewClient(conf)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.CloseIdle)
+	return c
+}
+
+func newWorker(t *testing.T, conf entropy.ClientConfig, key string) *workerclient.Client {
+	t.Helper()
+	c, err := workerclient.New(workerclient.Config{ClientConfig: conf, Key: key})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,9 +153,10 @@ func TestClientLostAnswer(t *testing.T) {
 	wantError(t, err, entropy.CodeUnavailable)
 	_, err = c.Cancel(t.Context(), "j1", entropy.Operation{ID: "op"})
 	wantError(t, err, entropy.CodeUnknown, "may or may not have happened", "same IDs")
-	_, err = c.Claim(t.Context(), entropy.ClaimRequest{})
+	w := newWorker(t, entropy.ClientConfig{Server: srv.URL}, "")
+	_, err = w.Claim(t.Context(), jobs.ClaimRequest{})
 	wantError(t, err, entropy.CodeUnknown)
-	_, err = c.StageArtifact(t.Context(), entropy.ArtifactUpload{AssignmentID: "a", SHA256: "x"}, strings.NewReader("x"))
+	_, err = w.StageArtifact(t.Context(), jobs.ArtifactUpload{AssignmentID: "a", SHA256: "x"}, strings.NewReader("x"))
 	wantError(t, err, entropy.CodeUnknown)
 }
 
@@ -186,8 +198,9 @@ func TestClientContext(t *testing.T) {
 	<-entered
 	ctx, cancel := context.WithCancel(t.Context())
 	failed := make(chan error, 1)
+	w := newWorker(t, entropy.ClientConfig{Server: srv.URL, RequestTimeout: 50 * time.Millisecond}, "")
 	go func() {
-		_, err := c.Claim(ctx, entropy.ClaimRequest{Wait: entropy.Duration(time.Minute)})
+		_, err := w.Claim(ctx, jobs.ClaimRequest{Wait: entropy.Duration(time.Minute)})
 		failed <- err
 	}()
 	<-entered
@@ -204,7 +217,7 @@ func TestClientCredentials(t *testing.T) {
 	var seen []string
 	refuse := false
 	srv := fakeServer(t, func(w http.ResponseWriter, r *http.Request) {
-		seen = append(seen, r.URL.Path+" "+r.Header.Get("Authorization")+" "+r.Header.Get(entropy.HeaderWorkerKey))
+		seen = append(seen, r.URL.Path+" "+r.Header.Get("Authorization")+" "+r.Header.Get(service.HeaderWorkerKey))
 		if refuse && r.Header.Get("Authorization") == "Bearer join" {
 			w.Header().Set("Content-Type", "application/problem+json")
 			w.WriteHeader(401)
@@ -213,13 +226,13 @@ func TestClientCredentials(t *testing.T) {
 		}
 		io.WriteString(w, `{}`)
 	})
-	c := newClient(t, entropy.ClientConfig{Server: srv.URL, Token: "join", WorkerKey: "key"})
+	c := newWorker(t, entropy.ClientConfig{Server: srv.URL, Token: "join"}, "key")
 	call := func(want ...string) {
 		t.Helper()
 		seen = nil
-		_, err := c.Register(t.Context(), entropy.Registration{})
-		_, err2 := c.Claim(t.Context(), entropy.ClaimRequest{})
-		_, err3 := c.Status(t.Context())
+		_, err := c.Register(t.Context(), jobs.Registration{})
+		_, err2 := c.Claim(t.Context(), jobs.ClaimRequest{})
+		err3 := c.Probe(t.Context())
 		if err := errors.Join(err, err2, err3); err != nil {
 			t.Error(err)
 		}
@@ -227,14 +240,14 @@ func TestClientCredentials(t *testing.T) {
 			t.Errorf("seen:\n%s", got)
 		}
 	}
-	call("/v1/worker/register Bearer join key", "/v1/worker/claim Bearer key ", "/v1/status Bearer join ")
+	call("/v1/worker/register Bearer join key", "/v1/worker/claim Bearer key ", "/v1/session Bearer join ")
 	refuse = true // the join token has expired: a known worker needs none
 	seen = nil
-	if _, err := c.Register(t.Context(), entropy.Registration{}); err != nil || len(seen) != 2 || seen[1] != "/v1/worker/register Bearer key " {
+	if _, err := c.Register(t.Context(), jobs.Registration{}); err != nil || len(seen) != 2 || seen[1] != "/v1/worker/register Bearer key " {
 		t.Errorf("%v %q", err, seen)
 	}
-	c = newClient(t, entropy.ClientConfig{Server: srv.URL, WorkerKey: "key"})
-	call("/v1/worker/register Bearer key ", "/v1/worker/claim Bearer key ", "/v1/status Bearer key ")
+	c = newWorker(t, entropy.ClientConfig{Server: srv.URL}, "key")
+	call("/v1/worker/register Bearer key ", "/v1/worker/claim Bearer key ", "/v1/session Bearer key ")
 }
 
 // proves “Bad input, everywhere”: a malformed ID cannot redirect a call to another route.
@@ -257,10 +270,10 @@ func TestClientBadNames(t *testing.T) {
 // proves W-7: the client stops reading the caller's data before an upload returns, even if the server responds early.
 func TestClientUploadGivesReaderBack(t *testing.T) {
 	srv := fakeServer(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"size":3}`) })
-	c := newClient(t, entropy.ClientConfig{Server: srv.URL})
+	c := newWorker(t, entropy.ClientConfig{Server: srv.URL}, "")
 	for range 50 {
 		b := bytes.Repeat([]byte("x"), 1<<20)
-		if n, err := c.AppendLog(t.Context(), entropy.LogUpload{JobID: "j", AssignmentID: "a", Stream: "stdout"}, b); err != nil && entropy.ErrorCode(err) != entropy.CodeUnknown || err == nil && n != 3 {
+		if n, err := c.AppendLog(t.Context(), jobs.LogUpload{JobID: "j", AssignmentID: "a", Stream: "stdout"}, b); err != nil && entropy.ErrorCode(err) != entropy.CodeUnknown || err == nil && n != 3 {
 			t.Fatalf("%d %v", n, err)
 		}
 		clear(b) // the race detector reports this write if the client is still reading b
@@ -277,7 +290,7 @@ func TestClientStall(t *testing.T) {
 		<-release
 	})
 	defer close(release)
-	c := newClient(t, entropy.ClientConfig{Server: srv.URL, StallTimeout: 50 * time.Millisecond})
+	c := newWorker(t, entropy.ClientConfig{Server: srv.URL, StallTimeout: 50 * time.Millisecond}, "")
 	r, err := c.OpenBlob(t.Context(), "x")
 	if err == nil { // on a busy machine the wait for the header may already stall
 		defer r.Close()

@@ -14,6 +14,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // chunk is how much is read, hashed and written at a time, in bytes.
@@ -182,7 +183,7 @@ func (s *Store) stored(sum string, size int64) (bool, error) {
 
 // Has reports whether the blob is stored durably. If another call has just stored it, Has waits for the fsync.
 func (s *Store) Has(sum string) bool {
-	if !entropy.ValidSHA256(sum) {
+	if !core.ValidSHA256(sum) {
 		return false
 	}
 	ok, err := s.stored(sum, -1)
@@ -242,7 +243,7 @@ func (s *Store) Remove(sum string) error {
 func (s *Store) blobPath(sum string) string { return s.path(blobDir, sum[:1], sum) }
 
 func (s *Store) checkContent(sum string, size int64) error {
-	if !entropy.ValidSHA256(sum) {
+	if !core.ValidSHA256(sum) {
 		return entropy.Errorf(entropy.CodeInvalid, "%.80q is not a SHA-256", sum).WithHint("use 64 lower-case hexadecimal digits")
 	}
 	if size > s.conf.MaxBlob {

@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Each job's checkpoint parts have their own directory. Unused parts can then be found without looking at other
@@ -19,11 +21,11 @@ import (
 // PutCheckpoint stores one part of a job's checkpoints. The content is durable on return, and the directory entry
 // after the next [Store.MissingCheckpoint]. If the part is already stored, r is not read. It returns CodeInvalid if
 // the hash or size does not match, and CodeDiskFull if less than Config.Reserve would remain free.
-func (s *Store) PutCheckpoint(ctx context.Context, job entropy.JobID, p entropy.CheckpointPart, r io.Reader) (err error) {
+func (s *Store) PutCheckpoint(ctx context.Context, job entropy.JobID, p jobs.CheckpointPart, r io.Reader) (err error) {
 	if err := s.checkPart(job, p); err != nil {
 		return err
 	}
-	if len(s.absent(job, []entropy.CheckpointPart{p})) == 0 {
+	if len(s.absent(job, []jobs.CheckpointPart{p})) == 0 {
 		return nil
 	}
 	f, err := os.CreateTemp(s.path(tempDir), "checkpoint-*")
@@ -66,7 +68,7 @@ func (s *Store) commitPart(f *os.File, job entropy.JobID, sum string) error {
 
 // MissingCheckpoint returns the hashes of the given parts that are not stored. If it returns none, all the parts
 // are durable.
-func (s *Store) MissingCheckpoint(job entropy.JobID, parts []entropy.CheckpointPart) ([]string, error) {
+func (s *Store) MissingCheckpoint(job entropy.JobID, parts []jobs.CheckpointPart) ([]string, error) {
 	for _, p := range parts {
 		if err := s.checkPart(job, p); err != nil {
 			return nil, err
@@ -87,7 +89,7 @@ func (s *Store) MissingCheckpoint(job entropy.JobID, parts []entropy.CheckpointP
 
 // absent returns the hashes of the parts that are missing or have the wrong size. A part with the wrong size is
 // damaged, and storing it again replaces it.
-func (s *Store) absent(job entropy.JobID, parts []entropy.CheckpointPart) (missing []string) {
+func (s *Store) absent(job entropy.JobID, parts []jobs.CheckpointPart) (missing []string) {
 	for _, p := range parts {
 		if info, err := os.Stat(s.partPath(job, p.SHA256)); err != nil || info.Size() != p.Size {
 			missing = append(missing, p.SHA256)
@@ -98,7 +100,7 @@ func (s *Store) absent(job entropy.JobID, parts []entropy.CheckpointPart) (missi
 
 // OpenCheckpoint returns a part's content and size, or CodeNotFound. The caller must close the content.
 func (s *Store) OpenCheckpoint(job entropy.JobID, sum string) (io.ReadCloser, int64, error) {
-	if err := s.checkPart(job, entropy.CheckpointPart{SHA256: sum}); err != nil {
+	if err := s.checkPart(job, jobs.CheckpointPart{SHA256: sum}); err != nil {
 		return nil, 0, err
 	}
 	f, err := os.Open(s.partPath(job, sum))
@@ -119,8 +121,8 @@ func (s *Store) OpenCheckpoint(job entropy.JobID, sum string) (io.ReadCloser, in
 // PruneCheckpoints removes a job's checkpoint files, except for the manifests listed in keep and the data files (packs)
 // that they reference. If keep is empty, it removes all of them. The caller must ensure that the job is not committing
 // a checkpoint. Packs that only a damaged manifest references are removed, because that checkpoint cannot be restored.
-func (s *Store) PruneCheckpoints(job entropy.JobID, keep []entropy.CheckpointPart) error {
-	if err := entropy.ValidateID("job id", string(job)); err != nil {
+func (s *Store) PruneCheckpoints(job entropy.JobID, keep []jobs.CheckpointPart) error {
+	if err := core.ValidateID("job id", string(job)); err != nil {
 		return err
 	}
 	if err := s.enter(); err != nil {
@@ -154,7 +156,7 @@ func (s *Store) PruneCheckpoints(job entropy.JobID, keep []entropy.CheckpointPar
 }
 
 // neededParts returns the hashes of the manifests and of the packs that they reference.
-func (s *Store) neededParts(job entropy.JobID, keep []entropy.CheckpointPart) (map[string]bool, error) {
+func (s *Store) neededParts(job entropy.JobID, keep []jobs.CheckpointPart) (map[string]bool, error) {
 	needed := make(map[string]bool)
 	for _, k := range keep {
 		if err := s.checkPart(job, k); err != nil {
@@ -168,7 +170,7 @@ func (s *Store) neededParts(job entropy.JobID, keep []entropy.CheckpointPart) (m
 		if err != nil {
 			return nil, s.fault("remove checkpoints", err)
 		}
-		m, err := entropy.DecodeCheckpointManifest(b)
+		m, err := jobs.DecodeCheckpointManifest(b)
 		if err != nil {
 			s.conf.Logger.Error("the manifest of a checkpoint is damaged", "job_id", string(job), "sha256", k.SHA256, "error", err)
 			continue
@@ -198,16 +200,16 @@ func (s *Store) partPath(job entropy.JobID, sum string) string {
 	return s.path(checkpointDir, string(job), sum)
 }
 
-func (s *Store) checkPart(job entropy.JobID, p entropy.CheckpointPart) error {
-	if err := entropy.ValidateID("job id", string(job)); err != nil {
+func (s *Store) checkPart(job entropy.JobID, p jobs.CheckpointPart) error {
+	if err := core.ValidateID("job id", string(job)); err != nil {
 		return err
 	}
-	if !entropy.ValidSHA256(p.SHA256) || p.Size < 0 {
+	if !core.ValidSHA256(p.SHA256) || p.Size < 0 {
 		return entropy.Errorf(entropy.CodeInvalid, "%.80q of %d bytes is not a valid checkpoint part", p.SHA256, p.Size).
 			WithHint("give its SHA-256 as 64 lower-case hexadecimal digits")
 	}
-	if p.Size > entropy.MaxCheckpointManifest {
-		return tooLarge("part of a checkpoint", p.Size, entropy.MaxCheckpointManifest)
+	if p.Size > jobs.MaxCheckpointManifest {
+		return tooLarge("part of a checkpoint", p.Size, jobs.MaxCheckpointManifest)
 	}
 	return nil
 }

@@ -7,13 +7,15 @@ import (
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // LinkCheckpoints copies checkpoints from one job to another as hard links, which take no space and outlive the
 // source job. It returns once the links are durable. It skips missing parts, so that a restore can fall back to an
 // older checkpoint, and returns CodeNotFound if none of the manifests is stored.
-func (s *Store) LinkCheckpoints(from, to entropy.JobID, manifests []entropy.CheckpointPart) error {
-	if err := entropy.ValidateID("job id", string(to)); err != nil {
+func (s *Store) LinkCheckpoints(from, to entropy.JobID, manifests []jobs.CheckpointPart) error {
+	if err := core.ValidateID("job id", string(to)); err != nil {
 		return err
 	}
 	if err := s.enter(); err != nil {
@@ -49,7 +51,7 @@ func (s *Store) LinkCheckpoints(from, to entropy.JobID, manifests []entropy.Chec
 // CheckpointFiles returns the sizes of a job's checkpoint files, keyed by inode so that the caller can recognize
 // files shared between jobs.
 func (s *Store) CheckpointFiles(job entropy.JobID) (map[uint64]int64, error) {
-	if err := entropy.ValidateID("job id", string(job)); err != nil {
+	if err := core.ValidateID("job id", string(job)); err != nil {
 		return nil, err
 	}
 	parts, err := os.ReadDir(s.path(checkpointDir, string(job)))

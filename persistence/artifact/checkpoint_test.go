@@ -12,21 +12,22 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-func partOf(b []byte) entropy.CheckpointPart {
-	return entropy.CheckpointPart{SHA256: sumOf(b), Size: int64(len(b))}
+func partOf(b []byte) jobs.CheckpointPart {
+	return jobs.CheckpointPart{SHA256: sumOf(b), Size: int64(len(b))}
 }
 
 // manifestOf returns the manifest of a checkpoint with one file for each pack.
 func manifestOf(t testing.TB, packs ...[]byte) []byte {
 	t.Helper()
-	m := entropy.CheckpointManifest{Format: entropy.CheckpointFormat, ChunkSize: 4096}
+	m := jobs.CheckpointManifest{Format: jobs.CheckpointFormat, ChunkSize: 4096}
 	for i, p := range packs {
 		m.Packs = append(m.Packs, partOf(p))
-		m.Files = append(m.Files, entropy.CheckpointFile{Path: string(rune('a' + i)), Mode: 0o600, Size: int64(len(p)),
-			Chunks: entropy.ChunkList(nil).Append(entropy.Chunk{SHA256: sha256.Sum256(p), Pack: uint32(i), Size: uint32(len(p))})})
+		m.Files = append(m.Files, jobs.CheckpointFile{Path: string(rune('a' + i)), Mode: 0o600, Size: int64(len(p)),
+			Chunks: jobs.ChunkList(nil).Append(jobs.Chunk{SHA256: sha256.Sum256(p), Pack: uint32(i), Size: uint32(len(p))})})
 	}
 	b, _, err := m.Encode()
 	if err != nil {
@@ -49,7 +50,7 @@ func putParts(t testing.TB, s *Store, job entropy.JobID, parts ...[]byte) {
 func TestCheckpointParts(t *testing.T) {
 	s := newStore(t, func(c *Config) { c.Reserve = -1 })
 	a, b := noise(1, 100<<10), noise(2, 5)
-	missing, err := s.MissingCheckpoint("j", []entropy.CheckpointPart{partOf(a), partOf(b)})
+	missing, err := s.MissingCheckpoint("j", []jobs.CheckpointPart{partOf(a), partOf(b)})
 	if err != nil || !slices.Equal(missing, []string{sumOf(a), sumOf(b)}) {
 		t.Fatalf("missing %v, %v", missing, err)
 	}
@@ -60,10 +61,10 @@ func TestCheckpointParts(t *testing.T) {
 	if err := s.PutCheckpoint(t.Context(), "j", partOf(a), unreadable{}); err != nil {
 		t.Fatal("it read what it has:", err)
 	}
-	if missing, err = s.MissingCheckpoint("j", []entropy.CheckpointPart{partOf(a), partOf(b)}); err != nil || len(missing) > 0 {
+	if missing, err = s.MissingCheckpoint("j", []jobs.CheckpointPart{partOf(a), partOf(b)}); err != nil || len(missing) > 0 {
 		t.Fatalf("missing %v, %v", missing, err)
 	}
-	if missing, _ = s.MissingCheckpoint("other", []entropy.CheckpointPart{partOf(a)}); len(missing) != 1 {
+	if missing, _ = s.MissingCheckpoint("other", []jobs.CheckpointPart{partOf(a)}); len(missing) != 1 {
 		t.Error("another job's parts count")
 	}
 	r, size, err := s.OpenCheckpoint("j", sumOf(a))
@@ -96,12 +97,12 @@ func TestCheckpointHostileNames(t *testing.T) {
 		wantCode(t, s.PruneCheckpoints(job, nil), entropy.CodeInvalid)
 	}
 	for _, sum := range []string{"", "..", "../lock", sumOf(nil)[1:], "A" + sumOf(nil)[1:]} {
-		wantCode(t, s.PutCheckpoint(t.Context(), "j", entropy.CheckpointPart{SHA256: sum, Size: 1}, bytes.NewReader([]byte("x"))), entropy.CodeInvalid)
+		wantCode(t, s.PutCheckpoint(t.Context(), "j", jobs.CheckpointPart{SHA256: sum, Size: 1}, bytes.NewReader([]byte("x"))), entropy.CodeInvalid)
 		_, _, err := s.OpenCheckpoint("j", sum)
 		wantCode(t, err, entropy.CodeInvalid)
 	}
-	wantCode(t, s.PutCheckpoint(t.Context(), "j", entropy.CheckpointPart{SHA256: good.SHA256, Size: 1 << 40}, nil), entropy.CodeTooLarge)
-	wantCode(t, s.PutCheckpoint(t.Context(), "j", entropy.CheckpointPart{SHA256: good.SHA256, Size: -1}, nil), entropy.CodeInvalid)
+	wantCode(t, s.PutCheckpoint(t.Context(), "j", jobs.CheckpointPart{SHA256: good.SHA256, Size: 1 << 40}, nil), entropy.CodeTooLarge)
+	wantCode(t, s.PutCheckpoint(t.Context(), "j", jobs.CheckpointPart{SHA256: good.SHA256, Size: -1}, nil), entropy.CodeInvalid)
 }
 
 // proves H-10: pruning removes exactly the parts that the kept manifests do not reference. Parts that only a damaged
@@ -125,7 +126,7 @@ func TestPruneCheckpoints(t *testing.T) {
 	}
 	prune := func(keep ...[]byte) {
 		t.Helper()
-		var list []entropy.CheckpointPart
+		var list []jobs.CheckpointPart
 		for _, k := range keep {
 			list = append(list, partOf(k))
 		}
@@ -166,11 +167,11 @@ func TestCheckpointRot(t *testing.T) {
 	if err := os.Truncate(s.partPath("j", sumOf(b)), 10); err != nil {
 		t.Fatal(err)
 	}
-	if missing, err := s.MissingCheckpoint("j", []entropy.CheckpointPart{partOf(b)}); err != nil || len(missing) != 1 {
+	if missing, err := s.MissingCheckpoint("j", []jobs.CheckpointPart{partOf(b)}); err != nil || len(missing) != 1 {
 		t.Fatalf("missing %v, %v", missing, err)
 	}
 	putParts(t, s, "j", b)
-	if missing, err := s.MissingCheckpoint("j", []entropy.CheckpointPart{partOf(b)}); err != nil || len(missing) != 0 {
+	if missing, err := s.MissingCheckpoint("j", []jobs.CheckpointPart{partOf(b)}); err != nil || len(missing) != 0 {
 		t.Fatalf("missing %v, %v", missing, err)
 	}
 }
@@ -193,7 +194,7 @@ func TestCheckpointOrderOnDisk(t *testing.T) {
 	ops = nil
 	expect("put", s.PutCheckpoint(t.Context(), "j", partOf(p), bytes.NewReader(p)), "write tmp", "sync tmp", "rename tmp checkpoint")
 	expect("put again", s.PutCheckpoint(t.Context(), "j", partOf(p), bytes.NewReader(p)))
-	_, err := s.MissingCheckpoint("j", []entropy.CheckpointPart{partOf(p)})
+	_, err := s.MissingCheckpoint("j", []jobs.CheckpointPart{partOf(p)})
 	expect("missing", err, "syncdir checkpoint", "syncdir checkpoint")
 }
 
@@ -201,7 +202,7 @@ func TestCheckpointOrderOnDisk(t *testing.T) {
 // completes the checkpoint.
 func TestCheckpointCrashAtEveryStep(t *testing.T) {
 	p, q := noise(1, 2*chunk), noise(2, 7)
-	parts := []entropy.CheckpointPart{partOf(p), partOf(q)}
+	parts := []jobs.CheckpointPart{partOf(p), partOf(q)}
 	work := func(s *Store) error {
 		for _, b := range [][]byte{p, q} {
 			if err := s.PutCheckpoint(t.Context(), "j", partOf(b), bytes.NewReader(b)); err != nil {

@@ -21,7 +21,7 @@ type Config struct {
 	// its end. 0 means 16 MiB.
 	MaxLog int64
 	// MaxStaged limits the bytes that one assignment may have staged at a time; 0 means 256 GiB. The number of
-	// staged files is limited by entropy.MaxJobArtifacts.
+	// staged files is limited by jobs.MaxJobArtifacts.
 	MaxStaged int64
 	// MaxEvidence limits the total bytes of unpublished files kept from ended assignments. The oldest are removed
 	// first. 0 means 16 GiB; a negative value keeps nothing.

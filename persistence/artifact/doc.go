@@ -30,5 +30,5 @@
 // # Names
 //
 // A caller-supplied name is used in a path only after validation. It must be a SHA-256 in lower-case hex, an ID that
-// [entropy.ValidateID] accepts, "stdout" or "stderr".
+// [core.ValidateID] accepts, "stdout" or "stderr".
 package artifact

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // minEvidence is the minimum size, in bytes, that a file counts toward Config.MaxEvidence, the limit on unpublished
@@ -19,7 +20,7 @@ const minEvidence = 4 << 10
 // operator can inspect them. The oldest files there are removed to stay within Config.MaxEvidence. A failure is logged,
 // and the files then stay staged until [Store.Sweep].
 func (s *Store) Discard(a entropy.AssignmentID) {
-	if entropy.ValidateID("assignment id", string(a)) != nil || s.enter() != nil {
+	if core.ValidateID("assignment id", string(a)) != nil || s.enter() != nil {
 		return // an invalid ID has no files, and a closed store is swept after the next start
 	}
 	defer s.leave()

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/files/longlog"
 )
 
@@ -180,7 +181,7 @@ func checkLog(a entropy.AssignmentID, stream string) error {
 	if !slices.Contains(streams, stream) {
 		return entropy.Errorf(entropy.CodeInvalid, "stream %.80q is not stdout or stderr", stream)
 	}
-	return entropy.ValidateID("assignment id", string(a))
+	return core.ValidateID("assignment id", string(a))
 }
 
 func (s *Store) logPath(a entropy.AssignmentID, stream string) string {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // proves W-7: a log has the right content after receiving random, repeated, overlapping and out-of-order pieces. The
@@ -143,7 +144,7 @@ func FuzzNames(f *testing.F) {
 	f.Cleanup(func() { s.Close() })
 	f.Fuzz(func(t *testing.T, name, other string) {
 		a, p := entropy.AssignmentID(name), []byte("p")
-		valid := entropy.ValidateID("assignment id", name) == nil
+		valid := core.ValidateID("assignment id", name) == nil
 		for _, err := range []error{
 			second(s.Stage(t.Context(), a, sumOf(p), 1, 0, bytes.NewReader(p))),
 			second(s.AppendLog(a, "stdout", 0, p)),
@@ -158,7 +159,7 @@ func FuzzNames(f *testing.F) {
 			_, err := s.AppendLog("ok", other, 0, p)
 			wantCode(t, err, entropy.CodeInvalid)
 		}
-		if _, err := s.Stage(t.Context(), "ok", other, 3, 0, bytes.NewReader(p)); (err == nil) != entropy.ValidSHA256(other) {
+		if _, err := s.Stage(t.Context(), "ok", other, 3, 0, bytes.NewReader(p)); (err == nil) != core.ValidSHA256(other) {
 			t.Fatalf("hash %q: %v", other, err)
 		}
 		if s.Put(t.Context(), other, 1, bytes.NewReader(p)) == nil && other != sumOf(p) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Absent groups files that are missing from a store by owner, so that the caller can ask the journal which of them
@@ -73,7 +74,7 @@ func (a *Absent) OfCheckpoints(j *entropy.Job) []string {
 		if err != nil {
 			return a.Checkpoints[j.ID]
 		}
-		m, err := entropy.DecodeCheckpointManifest(b)
+		m, err := jobs.DecodeCheckpointManifest(b)
 		if err != nil {
 			return a.Checkpoints[j.ID]
 		}

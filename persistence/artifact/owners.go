@@ -3,7 +3,7 @@ package artifact
 import (
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // ownerDir holds an empty marker file, owner/<tenant>/<sha256>, which records that the tenant has proved that it
@@ -17,7 +17,7 @@ func (s *Store) NoteOwner(tenant string, hashes ...string) error {
 			return err
 		}
 	}
-	if err := entropy.ValidateID("tenant", tenant); err != nil {
+	if err := core.ValidateID("tenant", tenant); err != nil {
 		return err
 	}
 	return s.mark(s.path(ownerDir, tenant), hashes...)
@@ -25,7 +25,7 @@ func (s *Store) NoteOwner(tenant string, hashes ...string) error {
 
 // Owns reports whether [Store.NoteOwner] has recorded the tenant as an owner of the blob.
 func (s *Store) Owns(tenant, sum string) bool {
-	return entropy.ValidateID("tenant", tenant) == nil && entropy.ValidSHA256(sum) && exists(s.path(ownerDir, tenant, sum))
+	return core.ValidateID("tenant", tenant) == nil && core.ValidSHA256(sum) && exists(s.path(ownerDir, tenant, sum))
 }
 
 // dropOwners removes the owner markers that predate the given time and whose blob is no longer stored.

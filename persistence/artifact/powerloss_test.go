@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -201,7 +202,7 @@ func putWholeLogs(t *testing.T, s *Store, n int, note func(step)) {
 	data := noise(uint64(100+n), 3000)
 	whole, streamed := entropy.AssignmentID(fmt.Sprint("whole", n)), entropy.AssignmentID(fmt.Sprint("streamed", n))
 	_, err := s.AppendLog(streamed, "stdout", 0, data[:700])
-	if err := errors.Join(err, s.PutLogs(map[entropy.AssignmentID]*entropy.Attachment{whole: {Stdout: data}, streamed: {Stdout: data}})); err != nil {
+	if err := errors.Join(err, s.PutLogs(map[entropy.AssignmentID]*jobs.Attachment{whole: {Stdout: data}, streamed: {Stdout: data}})); err != nil {
 		t.Fatal(err)
 	}
 	var synchronous int

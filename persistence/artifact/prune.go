@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // WeighLog returns how many bytes the output of an attempt takes on disk, and whether it
 // has any.
 func (s *Store) WeighLog(id entropy.AssignmentID) (bytes int64, there bool, err error) {
-	if entropy.ValidateID("assignment id", string(id)) != nil {
+	if core.ValidateID("assignment id", string(id)) != nil {
 		return 0, false, nil // an invalid ID has no logs
 	}
 	if bytes, there, err = s.packed.storedSize(id); err != nil {
@@ -36,7 +37,7 @@ func (s *Store) RemoveLogs(ids []entropy.AssignmentID) error {
 	defer s.leave()
 	err := s.packed.remove(ids)
 	for _, id := range ids {
-		if entropy.ValidateID("assignment id", string(id)) != nil {
+		if core.ValidateID("assignment id", string(id)) != nil {
 			continue // an invalid ID has no logs
 		}
 		for _, stream := range streams {
@@ -53,7 +54,7 @@ func (s *Store) RemoveLogs(ids []entropy.AssignmentID) error {
 // WeighCheckpoints returns how many bytes the checkpoints of a job take on disk, and whether
 // it has any.
 func (s *Store) WeighCheckpoints(job entropy.JobID) (bytes int64, there bool, err error) {
-	if entropy.ValidateID("job id", string(job)) != nil {
+	if core.ValidateID("job id", string(job)) != nil {
 		return 0, false, nil // an invalid ID has no checkpoints
 	}
 	parts, err := os.ReadDir(s.path(checkpointDir, string(job)))
@@ -91,7 +92,7 @@ func (s *Store) Old(before time.Time, f func(sum string, size int64)) error {
 			if err != nil {
 				return s.fault("list stored files", err)
 			}
-			if entropy.ValidSHA256(e.Name()) && info.ModTime().Before(before) {
+			if core.ValidSHA256(e.Name()) && info.ModTime().Before(before) {
 				f(e.Name(), info.Size())
 			}
 		}

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Publish moves an assignment's staged artifacts into the content store, and returns once they and its logs are
@@ -77,11 +79,11 @@ func (s *Store) plan(ctx context.Context, a entropy.AssignmentID, arts []entropy
 }
 
 func (s *Store) checkArtifacts(a entropy.AssignmentID, arts []entropy.Artifact) error {
-	if err := entropy.ValidateID("assignment id", string(a)); err != nil {
+	if err := core.ValidateID("assignment id", string(a)); err != nil {
 		return err
 	}
-	if len(arts) > entropy.MaxJobArtifacts {
-		return entropy.Errorf(entropy.CodeTooLarge, "%d artifacts are too many, at most %d are allowed", len(arts), entropy.MaxJobArtifacts)
+	if len(arts) > jobs.MaxJobArtifacts {
+		return entropy.Errorf(entropy.CodeTooLarge, "%d artifacts are too many, at most %d are allowed", len(arts), jobs.MaxJobArtifacts)
 	}
 	for _, art := range arts {
 		if err := s.checkContent(art.SHA256, art.Size); err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // compressFrom is the size from which PutLogs compresses output, in bytes.
@@ -20,7 +21,7 @@ var quickEncoder = sync.OnceValue(func() *zstd.Encoder {
 
 // PutLogs stores the complete output of ended assignments and returns once it is durable. Small logs go directly
 // into [PackedFile], in one transaction. PutLogs is idempotent.
-func (s *Store) PutLogs(outputs map[entropy.AssignmentID]*entropy.Attachment) error {
+func (s *Store) PutLogs(outputs map[entropy.AssignmentID]*jobs.Attachment) error {
 	var all, rows []idleLog
 	for a, output := range outputs {
 		for i, data := range [][]byte{output.Stdout, output.Stderr} {

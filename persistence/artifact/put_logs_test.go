@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves W-7: a complete log reads the same from a file as from the database, even if pieces of it arrive before and
@@ -16,7 +17,7 @@ func TestPutLogs(t *testing.T) {
 	t.Parallel()
 	s := reopen(t, Config{Dir: filepath.Join(t.TempDir(), "store")}, realDisk())
 	defer s.Close()
-	outputs := map[entropy.AssignmentID]*entropy.Attachment{
+	outputs := map[entropy.AssignmentID]*jobs.Attachment{
 		"line": {Stdout: []byte("a\xff\n"), Stderr: []byte("b")}, "repetitive": {Stdout: bytes.Repeat([]byte("line\n"), 5000)},
 		"random": {Stderr: noise(1, 5000)}, "large": {Stdout: noise(2, packBelow)}, "early": {Stdout: noise(3, 100)}, "late": {Stdout: noise(4, 100)},
 	}
@@ -45,7 +46,7 @@ func TestPutLogs(t *testing.T) {
 	if checked, bad, err := s.VerifyLogs(t.Context()); checked != 5 || len(bad) > 0 || err != nil {
 		t.Errorf("%d logs have a checksum, %q are damaged: %v", checked, bad, err)
 	}
-	if err := s.PutLogs(map[entropy.AssignmentID]*entropy.Attachment{"../a": {Stdout: []byte("x")}}); entropy.ErrorCode(err) != entropy.CodeInvalid {
+	if err := s.PutLogs(map[entropy.AssignmentID]*jobs.Attachment{"../a": {Stdout: []byte("x")}}); entropy.ErrorCode(err) != entropy.CodeInvalid {
 		t.Errorf("an invalid assignment: %v", err)
 	}
 }
@@ -54,7 +55,7 @@ func TestPutLogs(t *testing.T) {
 func TestFlushedOutputStays(t *testing.T) {
 	t.Parallel()
 	s := newStore(t)
-	if err := s.PutLogs(map[entropy.AssignmentID]*entropy.Attachment{"a": {Stdout: []byte("whole")}}); err != nil {
+	if err := s.PutLogs(map[entropy.AssignmentID]*jobs.Attachment{"a": {Stdout: []byte("whole")}}); err != nil {
 		t.Fatal(err)
 	}
 	path := s.logPath("a", "stdout")

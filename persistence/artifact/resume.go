@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/files/hashcopy"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -26,7 +27,7 @@ func (s *Store) Resume(ctx context.Context, tenant, sum string, size, offset int
 	if err := s.checkContent(sum, size); err != nil {
 		return 0, err
 	}
-	if tenant != "" && entropy.ValidateID("tenant", tenant) != nil || offset < 0 || offset > size {
+	if tenant != "" && core.ValidateID("tenant", tenant) != nil || offset < 0 || offset > size {
 		return 0, entropy.Errorf(entropy.CodeInvalid, "invalid tenant, size or offset of an upload")
 	}
 	name := s.path(partialDir, sum+"."+tenant)

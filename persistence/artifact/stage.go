@@ -9,6 +9,7 @@ import (
 	"os"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/files/floor"
 )
 
@@ -43,7 +44,7 @@ func (s *Store) Stage(ctx context.Context, a entropy.AssignmentID, sum string, s
 }
 
 func (s *Store) checkStage(a entropy.AssignmentID, sum string, size, offset int64) error {
-	if err := entropy.ValidateID("assignment id", string(a)); err != nil {
+	if err := core.ValidateID("assignment id", string(a)); err != nil {
 		return err
 	}
 	if err := s.checkContent(sum, size); err != nil {

@@ -10,13 +10,15 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/flush"
 )
 
 // StageMany stages small artifacts, keyed by hash, with a single flush. It returns the hashes that it could not
 // stage; retrying one with [Store.Stage] gives the reason.
 func (s *Store) StageMany(a entropy.AssignmentID, contents map[string][]byte) (missing []string, err error) {
-	if err := entropy.ValidateID("assignment id", string(a)); err != nil {
+	if err := core.ValidateID("assignment id", string(a)); err != nil {
 		return nil, err
 	}
 	if err := s.enter(); err != nil {
@@ -119,7 +121,7 @@ func (s *Store) writeSmall(st *staging, temp, dir, sum string, content []byte) (
 func (st *staging) addFiles(n int) bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if st.gone || n > 0 && st.count+n > entropy.MaxJobArtifacts {
+	if st.gone || n > 0 && st.count+n > jobs.MaxJobArtifacts {
 		return false
 	}
 	st.count += n

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // staging is an assignment's staging area. At most one exists per assignment at a time.
@@ -86,7 +87,7 @@ func (st *staging) join(a entropy.AssignmentID, sum, path string) (*staged, erro
 	if f == nil {
 		f = &staged{sum: sum, path: path}
 		if !f.exists() {
-			if st.count >= entropy.MaxJobArtifacts {
+			if st.count >= jobs.MaxJobArtifacts {
 				return nil, entropy.Errorf(entropy.CodeTooLarge, "the assignment has %d files staged already", st.count).
 					WithHint("produce fewer artifacts, or pack them into an archive")
 			}

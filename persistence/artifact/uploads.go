@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // Empty marker files track content that may be unused. They are not synced, because losing one only wastes space.
@@ -21,7 +21,7 @@ const (
 // Size returns the size of a blob, and whether it is stored. Unlike [Store.Has], it does not update the blob's
 // modification time, so it does not postpone the removal of an unused blob.
 func (s *Store) Size(sum string) (int64, bool) {
-	if !entropy.ValidSHA256(sum) {
+	if !core.ValidSHA256(sum) {
 		return 0, false
 	}
 	info, err := os.Stat(s.blobPath(sum))
@@ -33,7 +33,7 @@ func (s *Store) Size(sum string) (int64, bool) {
 
 // NoteUpload records that a tenant uploads content that no job uses yet.
 func (s *Store) NoteUpload(tenant, sum string, size int64) error {
-	if err := errors.Join(entropy.ValidateID("tenant", tenant), s.checkContent(sum, size)); err != nil {
+	if err := errors.Join(core.ValidateID("tenant", tenant), s.checkContent(sum, size)); err != nil {
 		return err
 	}
 	return s.mark(s.path(uploadDir, tenant), sum+"."+strconv.FormatInt(size, 10))
@@ -74,7 +74,7 @@ func (s *Store) eachMark(dir string, f func(name string, made time.Time) (remove
 
 // Uploads returns the sizes of a tenant's recorded uploads by hash, including unfinished ones.
 func (s *Store) Uploads(tenant string) (map[string]int64, error) {
-	if err := entropy.ValidateID("tenant", tenant); err != nil {
+	if err := core.ValidateID("tenant", tenant); err != nil {
 		return nil, err
 	}
 	sizes := make(map[string]int64)
@@ -88,7 +88,7 @@ func (s *Store) Uploads(tenant string) (map[string]int64, error) {
 
 // ForgetUploads removes the records of some of a tenant's uploads.
 func (s *Store) ForgetUploads(tenant string, hashes []string) error {
-	if err := entropy.ValidateID("tenant", tenant); err != nil || len(hashes) == 0 {
+	if err := core.ValidateID("tenant", tenant); err != nil || len(hashes) == 0 {
 		return err
 	}
 	forget := make(map[string]bool, len(hashes))

@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // Verify hashes every blob and checkpoint part. It returns the number checked and those that are damaged or
@@ -60,7 +60,7 @@ func (s *Store) verifyDir(ctx context.Context, dir string) (checked int, bad []s
 			return checked, bad, err
 		}
 		for _, name := range names {
-			if !entropy.ValidSHA256(name) {
+			if !core.ValidSHA256(name) {
 				continue
 			}
 			ok, err := s.verifyFile(ctx, filepath.Join(dir, name), name)

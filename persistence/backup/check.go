@@ -15,6 +15,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -41,7 +42,7 @@ func newChecker(from target) (*checker, error) {
 // read returns a blob's content. The error matches errDamaged if the blob is missing or
 // does not match its hash.
 func (c *checker) read(ctx context.Context, sum string) ([]byte, error) {
-	if !entropy.ValidSHA256(sum) {
+	if !core.ValidSHA256(sum) {
 		return nil, errDamaged
 	}
 	b, err := c.from.get(ctx, blobName(sum))
@@ -173,7 +174,7 @@ func (w *backupRun) download(e *entry, name string) (err error) {
 // hashMismatch reports whether an artifact store file no longer matches the hash in its name.
 func hashMismatch(ctx context.Context, rel string, f io.ReaderAt, size int64) (bool, error) {
 	sum := filepath.Base(rel)
-	if !entropy.ValidSHA256(sum) || !namedByContent(rel) {
+	if !core.ValidSHA256(sum) || !namedByContent(rel) {
 		return false, nil
 	}
 	h := sha256.New()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -54,8 +55,8 @@ type lineage struct {
 }
 
 func lineageOf(info Info) lineage {
-	pos, _ := entropy.ParsePosition(info.Position) //nolint:errcheck // an unknown epoch counts as 0
-	return lineage{info.ClusterID, entropy.Generation(pos.Epoch)}
+	pos, _ := core.ParsePosition(info.Position) //nolint:errcheck // an unknown epoch counts as 0
+	return lineage{info.ClusterID, core.Generation(pos.Epoch)}
 }
 
 // replaces reports whether l has superseded old, an earlier data directory of the same cluster, through a failover or

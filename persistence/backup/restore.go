@@ -15,6 +15,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/persistence"
 )
 
@@ -216,7 +217,7 @@ func (w *restoring) piece(p part) (content []byte, damage string, err error) {
 	if err := w.ctx.Err(); err != nil {
 		return nil, "", err
 	}
-	if !entropy.ValidSHA256(p.Blob) {
+	if !core.ValidSHA256(p.Blob) {
 		return nil, fmt.Sprintf("%.80q is not a valid content hash", p.Blob), nil
 	}
 	if p.Blob != w.sum && w.bad[p.Blob] == "" {

@@ -8,10 +8,11 @@ import (
 	"strconv"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // epochFolder has one file for each restore from a location, named after the restored journal's first epoch. Each
-// restore must use a higher generation (see [entropy.Generation]) than earlier ones, or workers that connected to an
+// restore must use a higher generation (see [core.Generation]) than earlier ones, or workers that connected to an
 // earlier restored control plane reject it. A backup does not show which generations later restores have used, so these
 // files record them.
 const epochFolder = "restored"
@@ -23,7 +24,7 @@ func newestEpoch(ctx context.Context, t target, backups []string) (uint64, error
 		if errors.Is(err, errDamaged) {
 			continue
 		}
-		pos, _ := entropy.ParsePosition(info.Position) //nolint:errcheck // an unknown epoch counts as 0
+		pos, _ := core.ParsePosition(info.Position) //nolint:errcheck // an unknown epoch counts as 0
 		return pos.Epoch, err
 	}
 	return 0, nil
@@ -32,12 +33,12 @@ func newestEpoch(ctx context.Context, t target, backups []string) (uint64, error
 // refuseStale refuses to back up a data directory that a restore or promotion has replaced. Its backup would become
 // the newest, and would rotate out those of its successor.
 func refuseStale(ctx context.Context, t target, backups []string, r *Result) error {
-	mine, err := entropy.ParsePosition(r.Position)
+	mine, err := core.ParsePosition(r.Position)
 	if err != nil {
 		return err
 	}
 	newest, err := newestEpoch(ctx, t, backups)
-	if err != nil || entropy.Generation(mine.Epoch) >= entropy.Generation(newest) {
+	if err != nil || core.Generation(mine.Epoch) >= core.Generation(newest) {
 		return err
 	}
 	return entropy.Errorf(entropy.CodeConflict,

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // A standby gets large results while workers are still uploading them, so that an upload can continue after a failover.
@@ -112,7 +112,7 @@ func (s *Ship) scanStaged() error {
 func (s *Ship) follow(name string, before map[string]*stagedFile) {
 	sum := strings.TrimSuffix(path.Base(name), ".part")
 	info, err := os.Stat(filepath.Join(s.Dir, name))
-	if err != nil || !entropy.ValidSHA256(sum) || info.Size() < leastStaged {
+	if err != nil || !core.ValidSHA256(sum) || info.Size() < leastStaged {
 		return
 	}
 	rel := path.Join(artifactFolder, sum[:1], sum)

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // An action is stored like any other document. It also has a row in the action table, which list queries use.
@@ -17,7 +18,7 @@ import (
 // actionRow is a row of the table action, without the ordinal.
 type actionRow struct{ id, state, command, tenant, target string }
 
-func newActionRow(a *entropy.Action) *actionRow {
+func newActionRow(a *actions.Action) *actionRow {
 	return &actionRow{string(a.ID), string(a.State), a.Spec.Command, a.Tenant, a.Target}
 }
 
@@ -66,7 +67,7 @@ func (r *Reader) Actions(ctx context.Context, f entropy.ActionFilter) (entropy.A
 			args = append(args, string(s))
 		}
 	}
-	page := entropy.ActionPage{Actions: []*entropy.Action{}}
+	page := entropy.ActionPage{Actions: []*actions.Action{}}
 	var last int64
 	size := 0
 	err = r.snapshot(ctx, func(c *conn) error {
@@ -77,7 +78,7 @@ func (r *Reader) Actions(ctx context.Context, f entropy.ActionFilter) (entropy.A
 				page.Next = strconv.FormatInt(last, 36)
 				return nil
 			}
-			a := new(entropy.Action)
+			a := new(actions.Action)
 			if err := json.Unmarshal([]byte(str(row[1])), a); err != nil {
 				return fmt.Errorf("action %d: %w", num(row[0]), err)
 			}
@@ -89,7 +90,7 @@ func (r *Reader) Actions(ctx context.Context, f entropy.ActionFilter) (entropy.A
 }
 
 // compareAction checks the row of the action that was just replayed.
-func (v *verifier) compareAction(p *replay, a *entropy.Action) error {
+func (v *verifier) compareAction(p *replay, a *actions.Action) error {
 	v.actions++
 	row, err := v.c.one(v.ctx, "SELECT id, state, command, tenant, target FROM action WHERE ordinal=?", p.no)
 	if err != nil {

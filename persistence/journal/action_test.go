@@ -9,31 +9,33 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-func requested(t *testing.T, id, command, entity string) entropy.Change {
+func requested(t *testing.T, id, command, entity string) core.Change {
 	t.Helper()
 	envelope := `{"id":"` + id + `","event_type":"action.requested","entity_id":"` + entity + `","x":[1,2],"tags":{"tenant":"foo"},"attrs":{"command":"` + command + `"}}`
 	q, err := (&entropy.ActionRequest{Envelope: json.RawMessage(envelope)}).Read(epoch0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	events, err := q.Create(nil, entropy.CommandPolicy{}, "admin:t", epoch0)
+	events, err := q.Create(nil, actions.CommandPolicy{}, "admin:t", epoch0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return followed(t, nil, events)
 }
 
-func followed(t *testing.T, a *entropy.Action, events []entropy.Event) entropy.Change {
+func followed(t *testing.T, a *actions.Action, events []entropy.Event) core.Change {
 	t.Helper()
 	next, err := a.Next(events)
 	if err != nil {
 		t.Fatal(err)
 	}
 	entity, _ := next.Entity()
-	ch := entropy.Change{Entity: entity, Events: events, State: next}
+	ch := core.Change{Entity: entity, Events: events, State: next}
 	if a != nil {
 		ch.Expected, ch.Before = a.Version, a
 	}
@@ -54,8 +56,8 @@ func TestActions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := d.(*entropy.Action)
-	events, err := a.Set(entropy.ActionCancel, "admin:t", entropy.Operation{}, epoch0.Add(time.Second))
+	a := d.(*actions.Action)
+	events, err := a.Set(actions.ActionCancel, "admin:t", entropy.Operation{}, epoch0.Add(time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,8 +75,8 @@ func TestActions(t *testing.T) {
 	}{
 		{entropy.ActionFilter{}, "a4 a3 a2 a1 a0"},
 		{entropy.ActionFilter{Limit: 2}, "a4 a3 +"},
-		{entropy.ActionFilter{States: []entropy.ActionState{entropy.ActionCanceled}}, "a1"},
-		{entropy.ActionFilter{States: []entropy.ActionState{entropy.ActionRequested, entropy.ActionCanceled}, Command: "notify"}, "a3 a1"},
+		{entropy.ActionFilter{States: []actions.ActionState{actions.ActionCanceled}}, "a1"},
+		{entropy.ActionFilter{States: []actions.ActionState{actions.ActionRequested, actions.ActionCanceled}, Command: "notify"}, "a3 a1"},
 		{entropy.ActionFilter{Target: "job:1", Tenant: "foo"}, "a4 a1"},
 		{entropy.ActionFilter{Tenant: "bar"}, ""},
 	} {
@@ -118,12 +120,12 @@ func TestLargeActions(t *testing.T) {
 	j := open(t, Config{Path: filepath.Join(t.TempDir(), "journal.db")})
 	const n = 20
 	for i := range n {
-		envelope := `{"id":"a` + strconv.Itoa(i) + `","event_type":"action.requested","attrs":{"command":"c","args":{"x":"` + strings.Repeat("x", entropy.MaxActionSize-500) + `"}}}`
+		envelope := `{"id":"a` + strconv.Itoa(i) + `","event_type":"action.requested","attrs":{"command":"c","args":{"x":"` + strings.Repeat("x", actions.MaxActionSize-500) + `"}}}`
 		q, err := (&entropy.ActionRequest{Envelope: json.RawMessage(envelope)}).Read(epoch0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		events, err := q.Create(nil, entropy.CommandPolicy{}, "admin:t", epoch0)
+		events, err := q.Create(nil, actions.CommandPolicy{}, "admin:t", epoch0)
 		if err != nil {
 			t.Fatal(err)
 		}

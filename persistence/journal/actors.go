@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/actorrows"
 )
@@ -62,8 +63,8 @@ func (h actorHistory) Size(ctx context.Context, id entropy.JobID, first, last ui
 	const sum = "(SELECT coalesce(sum(octet_length(body)), 0) FROM "
 	const where = " WHERE entity = (SELECT no FROM entity WHERE name = ?1) AND version BETWEEN ?2 AND ?3 AND +type IN (?4, ?5, ?6, ?7, ?8))"
 	err = h.j.with(ctx, func(c *conn) error {
-		n, err = c.number(ctx, "SELECT "+sum+"event"+where+" + "+sum+"kept_event"+where, entropy.Entity(entropy.KindJob, string(id)), int64(first), int64(last),
-			entropy.JobMessageReceived, entropy.JobMessageDelayed, entropy.JobMessageReplied, entropy.JobStateSaved, jobs.JobTurnsCommitted)
+		n, err = c.number(ctx, "SELECT "+sum+"event"+where+" + "+sum+"kept_event"+where, core.Entity(entropy.KindJob, string(id)), int64(first), int64(last),
+			jobs.JobMessageReceived, jobs.JobMessageDelayed, jobs.JobMessageReplied, jobs.JobStateSaved, jobs.JobTurnsCommitted)
 		return err
 	})
 	return n, err
@@ -80,7 +81,7 @@ func (h actorHistory) Compact(ctx context.Context, id entropy.JobID, before time
 	needed, err := h.neededEvents(ctx, j) // a later state of the job needs none of the others
 	const ofJob = "entity = (SELECT no FROM entity WHERE name = ?)"
 	const sql = "SELECT " + eventColumns + keptTables + "WHERE v." + ofJob + " AND v.version > ? ORDER BY v.version LIMIT ?"
-	entity := entropy.Entity(entropy.KindJob, string(id))
+	entity := core.Entity(entropy.KindJob, string(id))
 	for after, more := uint64(1), true; more && err == nil; { // the submission stays
 		var page entropy.EventPage
 		var covered []uint64
@@ -132,28 +133,28 @@ func (h actorHistory) neededEvents(ctx context.Context, j *entropy.Job) (s versi
 	return s, err
 }
 
-// mailEvents returns the versions of an unnamed actor's newest [entropy.MaxMailbox] messages, and of their replies.
+// mailEvents returns the versions of an unnamed actor's newest [jobs.MaxMailbox] messages, and of their replies.
 // Those include all open messages, and the others' keys must still be recognized.
 func (h actorHistory) mailEvents(ctx context.Context, j *entropy.Job) (versions []uint64, _ error) {
 	const where = "WHERE v.entity = (SELECT no FROM entity WHERE name = ?1) AND v.version < ?2 AND +v.type IN (?3, ?4)"
 	const sql = "SELECT " + eventColumns + eventTables + where + " UNION ALL SELECT " + eventColumns + keptTables + where + " ORDER BY 3 DESC LIMIT ?5"
 	for below, messages, more := j.Version+1, 0, true; more; {
 		var page entropy.EventPage
-		args := []driver.Value{entropy.Entity(entropy.KindJob, string(j.ID)), int64(below),
-			entropy.JobMessageReceived, entropy.JobMessageReplied, int64(compactEvents)}
+		args := []driver.Value{core.Entity(entropy.KindJob, string(j.ID)), int64(below),
+			jobs.JobMessageReceived, jobs.JobMessageReplied, int64(compactEvents)}
 		if err := h.j.readEvents(ctx, sql, args, &page); err != nil {
 			return nil, err
 		}
 		more = len(page.Events) > 0
 		for _, raw := range page.Events {
-			e, err := entropy.DecodeJobEvent(raw)
+			e, err := jobs.DecodeJobEvent(raw)
 			if err != nil {
 				return nil, err
 			}
-			if below, versions = raw.Version, append(versions, raw.Version, e.Attrs.Mail.Delayed); e.Type == entropy.JobMessageReceived {
+			if below, versions = raw.Version, append(versions, raw.Version, e.Attrs.Mail.Delayed); e.Type == jobs.JobMessageReceived {
 				messages++
 			}
-			if messages == entropy.MaxMailbox {
+			if messages == jobs.MaxMailbox {
 				return versions, nil
 			}
 		}

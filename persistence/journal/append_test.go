@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // verified closes the journal, runs a full verification, and returns the report.
@@ -79,7 +81,7 @@ func TestStoredJobIsTheLiveOneAtEveryStep(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{})
 	k := newTracker("j")
-	check := func(ch entropy.Change) {
+	check := func(ch core.Change) {
 		t.Helper()
 		must(t, j, ch)
 		got, err := j.Job(context.Background(), "j")
@@ -101,7 +103,7 @@ func TestStoredJobIsTheLiveOneAtEveryStep(t *testing.T) {
 			check(k.lose(t))
 			check(k.reattach(t, l))
 		}
-		check(k.change(t, entropy.EndLease{AssignmentID: l.AssignmentID, Cause: entropy.CauseOutage, Uncounted: true, Eligible: 3}))
+		check(k.change(t, jobs.EndLease{AssignmentID: l.AssignmentID, Cause: jobs.CauseOutage, Uncounted: true, Eligible: 3}))
 		check(k.requeue(t))
 	}
 	check(k.assign(t, "w2", 1))
@@ -128,9 +130,9 @@ func TestConflictsAreRefusedAlone(t *testing.T) {
 
 	stale := newTracker("a").submit(t, spec())
 	first := b.submit(t, spec())
-	first.Operation = &entropy.OperationRecord{Principal: "admin:x", ID: "op", Digest: "d", Entity: "job:b"}
+	first.Operation = &core.OperationRecord{Principal: "admin:x", ID: "op", Digest: "d", Entity: "job:b"}
 	again := c.submit(t, spec())
-	again.Operation = &entropy.OperationRecord{Principal: "admin:x", ID: "op", Digest: "other", Entity: "job:c"}
+	again.Operation = &core.OperationRecord{Principal: "admin:x", ID: "op", Digest: "other", Entity: "job:c"}
 	good, pair := newTracker("d"), newTracker("e")
 	type outcome struct {
 		name string
@@ -138,7 +140,7 @@ func TestConflictsAreRefusedAlone(t *testing.T) {
 		err  chan error
 	}
 	var outs []outcome
-	send := func(name string, want entropy.Code, chs ...entropy.Change) {
+	send := func(name string, want entropy.Code, chs ...core.Change) {
 		o := outcome{name, want, make(chan error, 1)}
 		outs = append(outs, o)
 		n := j.queue.len()
@@ -189,7 +191,7 @@ func TestASecondLiveLeaseIsRefusedByTheTable(t *testing.T) {
 	// Simulate a buggy actor that gives two jobs the same assignment ID.
 	other := newTracker("other")
 	must(t, j, other.submit(t, spec()))
-	_, err = j.Append(context.Background(), other.change(t, entropy.Assign{AssignmentID: k.lease().AssignmentID, WorkerID: "w2", Incarnation: 1, ClaimSeq: 9, TTL: time.Second}))
+	_, err = j.Append(context.Background(), other.change(t, jobs.Assign{AssignmentID: k.lease().AssignmentID, WorkerID: "w2", Incarnation: 1, ClaimSeq: 9, TTL: time.Second}))
 	wantCode(t, err, entropy.CodeConflict)
 	if held, err := j.Leases(context.Background(), "w1"); err != nil || len(held) != 1 || held[0].AssignmentID != k.lease().AssignmentID {
 		t.Errorf("leases %v, %v", held, err)
@@ -232,7 +234,7 @@ func TestProjectionsAreWrittenOncePerBatch(t *testing.T) {
 	m := newTracker("m")
 	must(t, j, m.submit(t, s))
 	one := m.assign(t, "w1", 2)
-	back := m.change(t, entropy.GiveBack{AssignmentID: m.lease().AssignmentID, WorkerID: "w1", Cause: entropy.CauseNoAck})
+	back := m.change(t, jobs.GiveBack{AssignmentID: m.lease().AssignmentID, WorkerID: "w1", Cause: jobs.CauseNoAck})
 	must(t, j, one, back, m.assign(t, "w2", 1))
 	if s := j.Stats(); s.Batches != 3 || s.Events != 8 {
 		t.Errorf("stats %+v", s)
@@ -249,7 +251,7 @@ func TestTapsSeeEveryBatchInOrderBeforeItsCallers(t *testing.T) {
 	var mu sync.Mutex
 	seen := map[uint64]bool{}
 	var next uint64 = 1
-	j.Tap(func(batch []entropy.Change) {
+	j.Tap(func(batch []core.Change) {
 		mu.Lock()
 		defer mu.Unlock()
 		for _, c := range batch {
@@ -267,7 +269,7 @@ func TestTapsSeeEveryBatchInOrderBeforeItsCallers(t *testing.T) {
 		wg.Go(func() {
 			for i := range 20 {
 				k := newTracker(name("j-%d-%d", w, i))
-				chs := []entropy.Change{k.submit(t, spec()), k.assign(t, "w1", uint64(i))}
+				chs := []core.Change{k.submit(t, spec()), k.assign(t, "w1", uint64(i))}
 				p := must(t, j, chs...)
 				mu.Lock()
 				if !seen[p.Seq] || chs[1].Events[0].Seq != p.Seq || chs[0].Events[0].Seq != p.Seq-1 {
@@ -370,12 +372,12 @@ func TestCloseWritesWhatWaitsAndRefusesTheRest(t *testing.T) {
 func TestAChangeThatContradictsItselfIsABug(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{})
-	for what, spoil := range map[string]func(*entropy.Change){
-		"no events":        func(c *entropy.Change) { c.Events = nil },
-		"another entity":   func(c *entropy.Change) { c.Entity = "job:other" },
-		"another version":  func(c *entropy.Change) { c.Expected = 7 },
-		"no state":         func(c *entropy.Change) { c.State = nil },
-		"event without id": func(c *entropy.Change) { c.Events[0].ID = "" },
+	for what, spoil := range map[string]func(*core.Change){
+		"no events":        func(c *core.Change) { c.Events = nil },
+		"another entity":   func(c *core.Change) { c.Entity = "job:other" },
+		"another version":  func(c *core.Change) { c.Expected = 7 },
+		"no state":         func(c *core.Change) { c.State = nil },
+		"event without id": func(c *core.Change) { c.Events[0].ID = "" },
 	} {
 		ch := newTracker("j").submit(t, spec())
 		spoil(&ch)
@@ -393,11 +395,11 @@ func TestAChangeThatContradictsItselfIsABug(t *testing.T) {
 func TestLeasesEndInRuns(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{})
-	var begin, end []entropy.Change
+	var begin, end []core.Change
 	for i := range 6 {
 		k := newTracker(name("j%d", i))
 		if begin = append(begin, k.submit(t, spec()), k.assign(t, "w", 1), k.ack(t)); i != 2 {
-			end = append([]entropy.Change{k.succeed(t)}, end...)
+			end = append([]core.Change{k.succeed(t)}, end...)
 		}
 	}
 	must(t, j, begin...)
@@ -414,8 +416,8 @@ func TestAppendThen(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{})
 	said := make(chan string, 10)
-	j.Tap(func([]entropy.Change) { said <- "tap" })
-	try := func(c entropy.Change, want ...string) {
+	j.Tap(func([]core.Change) { said <- "tap" })
+	try := func(c core.Change, want ...string) {
 		t.Helper()
 		j.AppendThen(c, func(err error) { said <- string(entropy.ErrorCode(err)) })
 		for _, w := range want {
@@ -426,7 +428,7 @@ func TestAppendThen(t *testing.T) {
 	}
 	try(newTracker("j").submit(t, spec()), "tap", "")
 	try(newTracker("j").submit(t, spec()), string(entropy.CodeConflict))
-	try(entropy.Change{}, string(entropy.CodeInternal))
+	try(core.Change{}, string(entropy.CodeInternal))
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // netChange is the net effect of a batch on one entity. Several changes to the entity result in a single write of its
@@ -142,7 +142,7 @@ func (t *tx) storeDoc(n *netChange) error {
 		if err = asConflict(err, "%s already exists", n.last.change.Entity); err != nil {
 			return err
 		}
-		if a, ok := n.last.change.State.(*entropy.Array); ok {
+		if a, ok := n.last.change.State.(*jobs.Array); ok {
 			t.w.addNumber(a.Number, n.last.no)
 		}
 		return t.storeAction(n)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/accounting"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -151,7 +152,7 @@ func (u hourlyUsage) addJob(ctx context.Context, c *conn, no int64) (*entropy.Jo
 // rebuildArrays derives the table array_row from the arrays' records and their members' rows.
 func (w *writer) rebuildArrays(ctx context.Context, from *conn, log *slog.Logger) error {
 	err := from.each(ctx, "SELECT no, name FROM entity WHERE name GLOB 'array:*'", nil, func(row []driver.Value) error {
-		var a entropy.Array
+		var a jobs.Array
 		_, id := entropy.SplitEntity(str(row[1]))
 		record, err := from.one(ctx, "SELECT record FROM doc WHERE kind = 'array' AND id = ?", id)
 		if record != nil {
@@ -161,7 +162,7 @@ func (w *writer) rebuildArrays(ctx context.Context, from *conn, log *slog.Logger
 		}
 		if err != nil {
 			log.Error("cannot upgrade a damaged array; check the journal with entropy verify", "job_id", id, "error", err)
-			a = entropy.Array{ID: entropy.JobID(id)} // without a row, listings would silently omit its members
+			a = jobs.Array{ID: entropy.JobID(id)} // without a row, listings would silently omit its members
 		}
 		return w.storeArray(num(row[0]), &a)
 	})

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // BenchmarkAppend measures Append over complete job lifecycles. One operation is one event, and a job has four
@@ -27,10 +28,10 @@ const benchEvents = 200_000
 
 func benchAppend(b *testing.B, producers int) {
 	j := open(b, Config{Path: filepath.Join(b.TempDir(), "journal.db")})
-	lives := make([][4]entropy.Change, min(b.N, benchEvents)/4+1)
+	lives := make([][4]core.Change, min(b.N, benchEvents)/4+1)
 	for i := range lives {
 		k, worker := newTracker(entropy.NewID()), fmt.Sprintf("worker-%d", i%100)
-		lives[i] = [4]entropy.Change{k.submit(b, spec()), k.assign(b, worker, uint64(i+1)), k.ack(b), k.succeed(b)}
+		lives[i] = [4]core.Change{k.submit(b, spec()), k.assign(b, worker, uint64(i+1)), k.ack(b), k.succeed(b)}
 	}
 	runtime.GC()
 	var next atomic.Int64
@@ -46,7 +47,7 @@ func benchAppend(b *testing.B, producers int) {
 				for n := range lives[i] {
 					must(b, j, lives[i][n])
 				}
-				lives[i] = [4]entropy.Change{}
+				lives[i] = [4]core.Change{}
 			}
 		})
 	}
@@ -96,7 +97,7 @@ func fill(b *testing.B, path string, n int) {
 	for range 8 {
 		wg.Go(func() {
 			for next.Add(250) <= int64(n) {
-				changes := make([]entropy.Change, 250)
+				changes := make([]core.Change, 250)
 				for i := range changes {
 					k := newTracker(entropy.NewID())
 					s := spec()

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // The table job_block indexes jobs by blocks of consecutive ordinals: a row says that a block may hold a job with some
@@ -34,7 +34,7 @@ const (
 	byUngrouped // marks the blocks that have a job outside of any group
 )
 
-const personPrefix = string(entropy.RolePerson) + ":"
+const personPrefix = string(core.RolePerson) + ":"
 
 // fieldSQL has each field's value for the job j. NULL is not indexed.
 var fieldSQL = [...]string{

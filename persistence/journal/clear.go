@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -120,7 +121,7 @@ func checkDependents(ctx context.Context, c *conn, gone []*cutEntity) error {
 	var ids []string
 	goes := make(map[int64]bool, len(gone))
 	for _, l := range gone {
-		if kind, id := entropy.SplitEntity(l.name); kind == entropy.KindJob || kind == entropy.KindArray {
+		if kind, id := entropy.SplitEntity(l.name); kind == entropy.KindJob || kind == jobs.KindArray {
 			ids, goes[l.no] = append(ids, id), true
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/actorrows"
 )
 
@@ -66,12 +68,12 @@ func (r *Reader) firstKeyedClaim(ctx context.Context, id entropy.JobID) (uint64,
 	const sql = "SELECT " + eventColumns + eventTables + where + " UNION ALL SELECT " + eventColumns + keptTables + where + " ORDER BY 3 LIMIT ?4"
 	for version := uint64(0); ; {
 		var page entropy.EventPage
-		args := []driver.Value{entropy.Entity(entropy.KindJob, string(id)), int64(version), entropy.JobChildrenClaimed, int64(compactEvents)}
+		args := []driver.Value{core.Entity(entropy.KindJob, string(id)), int64(version), jobs.JobChildrenClaimed, int64(compactEvents)}
 		if err := r.readEvents(ctx, sql, args, &page); err != nil || len(page.Events) == 0 {
 			return 0, err
 		}
 		for _, raw := range page.Events {
-			e, err := entropy.DecodeJobEvent(raw)
+			e, err := jobs.DecodeJobEvent(raw)
 			if version = raw.Version; err != nil || slices.ContainsFunc(e.Attrs.Actor.Claims, actorrows.Keyed) {
 				return version, err
 			}
@@ -91,7 +93,7 @@ func (r *Reader) awaitedChildren(ctx context.Context, j *entropy.Job) (map[strin
 			return nil, err
 		}
 		for _, raw := range events {
-			e, err := entropy.DecodeJobEvent(raw)
+			e, err := jobs.DecodeJobEvent(raw)
 			if err != nil {
 				return nil, err
 			}

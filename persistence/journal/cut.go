@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -163,7 +164,7 @@ func (r *CutReport) add(gone []*cutEntity) {
 				r.States = make(map[entropy.State]int64)
 			}
 			r.States[l.job.State]++
-		} else if kind, _ := entropy.SplitEntity(l.name); kind != entropy.KindArray {
+		} else if kind, _ := entropy.SplitEntity(l.name); kind != jobs.KindArray {
 			r.Actions++
 		}
 	}
@@ -257,7 +258,7 @@ func (p *piece) add(ctx context.Context, c *conn, row []driver.Value) error {
 
 // grantOf extracts from a job.assigned event the assignment, its worker, and the worker's request that it answered.
 func grantOf(e entropy.Event) (*grant, error) {
-	d, err := entropy.DecodeJobEvent(e)
+	d, err := jobs.DecodeJobEvent(e)
 	if err != nil {
 		return nil, err
 	}
@@ -387,7 +388,7 @@ func (w *writer) remove(p *piece) error {
 		}
 	}
 	for _, no := range p.order {
-		if l := p.lives[no]; l.keep == nil && strings.HasPrefix(l.name, entropy.KindArray+":") {
+		if l := p.lives[no]; l.keep == nil && strings.HasPrefix(l.name, jobs.KindArray+":") {
 			if err := w.forgetArray(no); err != nil {
 				return err
 			}

@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves P-4 (retention): a cut removes no damaged batch, because that would hide the damage.
@@ -44,18 +47,18 @@ func TestCutSparesDamagedBatches(t *testing.T) {
 // ended or expired, and one whose last event comes after the cut.
 func TestCutRemovesOnlyExpiredActions(t *testing.T) {
 	t.Parallel()
-	j, actions := open(t, Config{unsafe: true}), map[string]*entropy.Action{}
+	j, byID := open(t, Config{unsafe: true}), map[string]*actions.Action{}
 	for _, id := range []string{"expired", "recent", "waiting", "later"} {
 		ch := requested(t, id, "restart", "job:1")
 		must(t, j, ch)
-		actions[id] = ch.State.(*entropy.Action)
+		byID[id] = ch.State.(*actions.Action)
 	}
 	cancel := func(id string, after time.Duration) {
-		events, err := actions[id].Set(entropy.ActionCancel, "admin:t", entropy.Operation{}, epoch0.Add(after))
+		events, err := byID[id].Set(actions.ActionCancel, "admin:t", entropy.Operation{}, epoch0.Add(after))
 		if err != nil {
 			t.Fatal(err)
 		}
-		must(t, j, followed(t, actions[id], events))
+		must(t, j, followed(t, byID[id], events))
 	}
 	cancel("expired", time.Second)
 	cancel("recent", 2*time.Hour)
@@ -86,8 +89,8 @@ func TestCutRemovesOnlyExpiredActions(t *testing.T) {
 func TestCutStepRemovesAnActionWithItsLastEvent(t *testing.T) {
 	t.Parallel()
 	j, created := open(t, Config{unsafe: true}), requested(t, "a", "restart", "job:1")
-	a := created.State.(*entropy.Action)
-	events, err := a.Set(entropy.ActionCancel, "admin:t", entropy.Operation{}, epoch0)
+	a := created.State.(*actions.Action)
+	events, err := a.Set(actions.ActionCancel, "admin:t", entropy.Operation{}, epoch0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +108,7 @@ func TestCutStepRemovesAnActionWithItsLastEvent(t *testing.T) {
 }
 
 // succeedAfterLosses records a job that succeeds at its third attempt, and returns the leases of the two lost ones.
-func (k *tracker) succeedAfterLosses(t *testing.T, j *Journal) (lost []entropy.Lease) {
+func (k *tracker) succeedAfterLosses(t *testing.T, j *Journal) (lost []jobs.Lease) {
 	must(t, j, k.submit(t, spec()))
 	for claim := range uint64(2) {
 		must(t, j, k.assign(t, "w1", claim+1), k.ack(t))
@@ -116,9 +119,9 @@ func (k *tracker) succeedAfterLosses(t *testing.T, j *Journal) (lost []entropy.L
 	return lost
 }
 
-func (k *tracker) lateResult(t *testing.T, l entropy.Lease) entropy.Change {
-	return k.change(t, entropy.Complete{WorkerID: l.WorkerID, Completion: entropy.Completion{JobID: k.job.ID,
-		AssignmentID: l.AssignmentID, SpoolID: "spool-1", Outcome: entropy.OutcomeSucceeded, ExitCode: new(0)}})
+func (k *tracker) lateResult(t *testing.T, l jobs.Lease) core.Change {
+	return k.change(t, jobs.Complete{WorkerID: l.WorkerID, Completion: jobs.Completion{JobID: k.job.ID,
+		AssignmentID: l.AssignmentID, SpoolID: "spool-1", Outcome: jobs.OutcomeSucceeded, ExitCode: new(0)}})
 }
 
 // proves P-4 (retention): a kept job is unchanged by cuts that remove first its end, and then its late results one by one.

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/accounting"
 )
 
@@ -59,9 +61,9 @@ func newSummary(w *writer) *summary {
 // add notes a change. earlier holds the batch's earlier changes to the entity, or is nil.
 func (s *summary) add(e *entry, earlier *netChange) error {
 	switch state := e.change.State.(type) {
-	case *entropy.Array:
+	case *jobs.Array:
 		s.rewritten = append(s.rewritten, e)
-	case *entropy.Action:
+	case *actions.Action:
 		if e.change.Expected == 0 || state.State.Terminal() {
 			s.w.noteStorage(state.Tenant, e.change.Entity)
 		}
@@ -127,7 +129,7 @@ func (s *summary) index(e *entry, j *entropy.Job, title string) {
 func (s *summary) write() (err error) {
 	for _, e := range s.rewritten {
 		switch state := e.change.State.(type) {
-		case *entropy.Array:
+		case *jobs.Array:
 			err = s.w.storeArray(e.no, state)
 		case *entropy.Job:
 			err = s.w.storeListing(e.no, state)

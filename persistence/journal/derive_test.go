@@ -15,7 +15,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	jobsapi "github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/analysis/accounting"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -38,10 +40,10 @@ type randomLab struct {
 	j      *Journal
 	now    time.Time
 	jobs   []*tracker // including the pruned ones
-	arrays map[entropy.JobID]*entropy.Array
+	arrays map[entropy.JobID]*jobsapi.Array
 }
 
-func (l *randomLab) submit() (changes []entropy.Change) {
+func (l *randomLab) submit() (changes []core.Change) {
 	r, id := l.rng, name("Job_%d", len(l.jobs))
 	s := entropy.JobSpec{Name: oneOf(r, "", "fit", "Äpfel", "Zeta"), Tenant: oneOf(r, "", "lab"), Queue: oneOf(r, "", "gpu"), Env: map[string]string{"KEY": "hunter2"},
 		Command: []string{oneOf(r, "sh", "python"), oneOf(r, "a", "50%", strings.Repeat("long ", 300))}, Labels: oneOf(r, nil, map[string]string{"team": "x"})}
@@ -50,35 +52,35 @@ func (l *randomLab) submit() (changes []entropy.Change) {
 	}
 	if r.IntN(8) == 0 {
 		changes, members := layOut(l.T, entropy.JobID(id), 1+r.IntN(12), s)
-		l.jobs, l.arrays[entropy.JobID(id)] = append(l.jobs, members...), changes[0].State.(*entropy.Array)
+		l.jobs, l.arrays[entropy.JobID(id)] = append(l.jobs, members...), changes[0].State.(*jobsapi.Array)
 		return changes
 	}
 	k, first := newTracker(id), submitCmd(s)
 	k.now, first.Principal, l.jobs = l.now, oneOf(r, personPrefix+"ann", personPrefix+"bob", "admin:ann"), append(l.jobs, k)
-	return []entropy.Change{k.change(l, first)}
+	return []core.Change{k.change(l, first)}
 }
 
-func (l *randomLab) step() []entropy.Change {
+func (l *randomLab) step() []core.Change {
 	r := l.rng
 	if l.now = l.now.Add(time.Duration(1+r.IntN(200)) * time.Second); len(l.jobs) == 0 || r.IntN(25) == 0 {
 		return l.submit()
 	}
 	k := oneOf(r, l.jobs[max(0, len(l.jobs)-20):]...)
-	commands := []entropy.JobCommand{entropy.Wake{}, entropy.Assign{AssignmentID: entropy.AssignmentID(name("a%d", l.now.Unix())),
+	commands := []jobsapi.JobCommand{jobsapi.Wake{}, jobsapi.Assign{AssignmentID: entropy.AssignmentID(name("a%d", l.now.Unix())),
 		WorkerID: oneOf[entropy.WorkerID](r, "w1", "w2"), Incarnation: 1, ClaimSeq: uint64(l.now.Unix()), TTL: time.Minute}}
 	if len(k.job.Attempts) > 0 {
 		t := oneOf(r, k.job.Attempts...)
-		commands = append(commands, entropy.Ack{AssignmentID: t.AssignmentID, WorkerID: t.WorkerID},
-			entropy.Reattach{AssignmentID: t.AssignmentID, WorkerID: t.WorkerID, Incarnation: 1, TTL: time.Minute})
+		commands = append(commands, jobsapi.Ack{AssignmentID: t.AssignmentID, WorkerID: t.WorkerID},
+			jobsapi.Reattach{AssignmentID: t.AssignmentID, WorkerID: t.WorkerID, Incarnation: 1, TTL: time.Minute})
 		if t.StartedAt != nil {
-			commands = append(commands, entropy.EndLease{AssignmentID: t.AssignmentID, Cause: entropy.CauseWorkerLost, Silence: time.Second, Eligible: 3},
-				entropy.Complete{WorkerID: t.WorkerID, Completion: entropy.Completion{JobID: k.job.ID, AssignmentID: t.AssignmentID,
-					Outcome: oneOf(r, entropy.OutcomeSucceeded, entropy.OutcomeFailed), Usage: &entropy.Usage{Wall: entropy.Duration(l.now.Sub(*t.StartedAt) / 2)}}})
+			commands = append(commands, jobsapi.EndLease{AssignmentID: t.AssignmentID, Cause: jobsapi.CauseWorkerLost, Silence: time.Second, Eligible: 3},
+				jobsapi.Complete{WorkerID: t.WorkerID, Completion: jobsapi.Completion{JobID: k.job.ID, AssignmentID: t.AssignmentID,
+					Outcome: oneOf(r, jobsapi.OutcomeSucceeded, jobsapi.OutcomeFailed), Usage: &jobsapi.Usage{Wall: entropy.Duration(l.now.Sub(*t.StartedAt) / 2)}}})
 		}
 	}
 	cmd := oneOf(r, commands...)
 	if r.IntN(60) == 0 {
-		cmd = entropy.Cancel{}
+		cmd = jobsapi.Cancel{}
 	} else if r.IntN(20) == 0 {
 		set := oneOf(r, entropy.JobSpec{Name: "Äpfel", Queue: "gpu"}, entropy.JobSpec{Command: []string{"sh", strings.Repeat("long ", 300)}})
 		cmd = jobsapi.Edit{EditRequest: jobsapi.EditRequest{Change: jobsapi.SpecChange{Set: set}}}
@@ -89,7 +91,7 @@ func (l *randomLab) step() []entropy.Change {
 	k.now = l.now.Add(-time.Millisecond)
 	c := k.change(l, cmd)
 	c.Before = oneOf(r, c.Before, nil)
-	return []entropy.Change{c}
+	return []core.Change{c}
 }
 
 // listing returns the IDs that a query must list.
@@ -103,7 +105,7 @@ func (l *randomLab) listing(jobs []*entropy.Job, q RowQuery) (ids []entropy.JobI
 		switch a, group := j.Spec.Array, groups[groupOf(j)]; {
 		case q.Collapse && q.Filter.Group && groupOf(j) != nil:
 			if j == group[0] && slices.ContainsFunc(group, q.Filter.Selects) {
-				tally := entropy.ArrayTally{States: map[entropy.State]int64{}}
+				tally := jobsapi.ArrayTally{States: map[entropy.State]int64{}}
 				for _, member := range group {
 					tally.States[member.State]++
 				}
@@ -177,14 +179,14 @@ func (l *randomLab) check(when string) {
 	verifiedFile(l, l.j.path)
 	l.checkListings(when, "", "name", "state", "owner", "duration")
 	for _, by := range []string{"user", "tenant", "queue", "worker"} {
-		q := entropy.UsageQuery{By: by, Tenant: oneOf(l.rng, "", "lab"), Since: epoch0.Add(time.Duration(l.rng.IntN(20)) * time.Hour)}
+		q := service.UsageQuery{By: by, Tenant: oneOf(l.rng, "", "lab"), Since: epoch0.Add(time.Duration(l.rng.IntN(20)) * time.Hour)}
 		want, _ := accounting.NewReport(q, l.now)
 		for _, k := range l.jobs {
 			accounting.Past(k.job, new(accounting.History), want.Add)
 			accounting.Running(k.job, l.now, want.Add)
 		}
 		got, err := l.j.Usage(bg, q)
-		if err != nil || got.Total.CPULostHours == 0 || !slices.EqualFunc(got.Rows, want.Result().Rows, func(a, b entropy.UsageRow) bool {
+		if err != nil || got.Total.CPULostHours == 0 || !slices.EqualFunc(got.Rows, want.Result().Rows, func(a, b service.UsageRow) bool {
 			return a.Name == b.Name && a.Attempts == b.Attempts && math.Abs(a.CPUHours-b.CPUHours)+math.Abs(a.CPULostHours-b.CPULostHours)+math.Abs(a.WaitHours-b.WaitHours) < 1e-6
 		}) {
 			l.Fatalf("%s: usage %+v\nwant %+v: %v", when, got.Rows, want.Result().Rows, err)
@@ -196,7 +198,7 @@ func (l *randomLab) check(when string) {
 func TestRowsEqualAReplay(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(testenv.Count(1, 5)) {
-		l := &randomLab{T: t, rng: rand.New(rand.NewPCG(seed, 1)), now: epoch0, arrays: map[entropy.JobID]*entropy.Array{}}
+		l := &randomLab{T: t, rng: rand.New(rand.NewPCG(seed, 1)), now: epoch0, arrays: map[entropy.JobID]*jobsapi.Array{}}
 		cfg := Config{Path: filepath.Join(t.TempDir(), "journal.db"), Now: func() time.Time { return l.now }, unsafe: true}
 		repair := func(when string) {
 			_, err := Repair(bg, cfg.Path, cfg.Path+".new")
@@ -251,7 +253,7 @@ func checkBackfillResumes(t *testing.T, meanwhile func(path string)) {
 	cfg := Config{Path: filepath.Join(t.TempDir(), "journal.db"), Now: func() time.Time { return epoch0.Add(time.Hour) }, unsafe: true,
 		Logger: slog.New(slog.NewTextHandler(&log, nil))}
 	j := open(t, cfg)
-	var changes []entropy.Change
+	var changes []core.Change
 	for i := range backfillJobs + 10 {
 		k := newTracker(name("job-%d", i))
 		if changes = append(changes, k.submit(t, spec())); i%5 == 0 {
@@ -269,7 +271,7 @@ func checkBackfillResumes(t *testing.T, meanwhile func(path string)) {
 	verifiedFile(t, cfg.Path)
 	j = open(t, cfg)
 	verifiedFile(t, cfg.Path)
-	if r, err := j.Usage(bg, entropy.UsageQuery{}); err != nil || r.Total.Attempts != 202 || !strings.Contains(log.String(), "jobs_done=1000 jobs=1010") {
+	if r, err := j.Usage(bg, service.UsageQuery{}); err != nil || r.Total.Attempts != 202 || !strings.Contains(log.String(), "jobs_done=1000 jobs=1010") {
 		t.Errorf("%+v, %v; log:\n%s", r.Total, err, &log)
 	}
 }
@@ -338,11 +340,11 @@ func TestUntrack(t *testing.T) {
 	j := open(t, Config{unsafe: true})
 	table := j.Storage()
 	for want, step := range slices.Backward([]func(context.Context, string) error{table.Untrack, table.Track}) {
-		noError(t, step(bg, entropy.DefaultTenant))
+		noError(t, step(bg, jobsapi.DefaultTenant))
 		must(t, j, newTracker(name("job-%d", want)).submit(t, spec()))
 		tracked, err := table.Tracked(bg)
 		noError(t, err)
-		if n, err := table.Backlog(bg, entropy.DefaultTenant); err != nil || int(n) != want || len(tracked) != want {
+		if n, err := table.Backlog(bg, jobsapi.DefaultTenant); err != nil || int(n) != want || len(tracked) != want {
 			t.Errorf("%d changes of %v, want %d: %v", n, tracked, want, err)
 		}
 	}

@@ -8,6 +8,10 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // The code in this file runs in the callers' goroutines, so that the committer only has to bind and execute statements.
@@ -27,7 +31,7 @@ type request struct {
 
 // entry is a change encoded for the writer.
 type entry struct {
-	change entropy.Change // its Events are the journal's own copy
+	change core.Change // its Events are the journal's own copy
 	rows   []eventRow
 	no     int64   // the entity number, set by the writer
 	job    *jobRow // nil if the state is a document or there are no events
@@ -114,7 +118,7 @@ func (e *entry) encodeState() (err error) {
 	case *entropy.Job:
 		entity, version = c.Entity, s.Version
 		if kind, id := entropy.SplitEntity(entity); kind != entropy.KindJob || id != string(s.ID) { // allocate only for the error
-			entity = entropy.Entity(entropy.KindJob, string(s.ID))
+			entity = core.Entity(entropy.KindJob, string(s.ID))
 		}
 		if e.job, err = newJobRow(s, stateBefore(c), c.Expected, e.shared); err == nil {
 			if c.Expected == 0 {
@@ -124,17 +128,17 @@ func (e *entry) encodeState() (err error) {
 			}
 			err = e.planLease(s)
 		}
-	case *entropy.Worker:
-		entity, version = entropy.Entity(entropy.KindWorker, string(s.ID)), s.Version
-		e.doc, err = newDocRow(entropy.KindWorker, string(s.ID), normalizeWorker(s))
-	case *entropy.Token:
-		entity, version = entropy.Entity(entropy.KindToken, s.ID), s.Version
-		e.doc, err = newDocRow(entropy.KindToken, s.ID, s)
-	case entropy.Document:
+	case *jobs.Worker:
+		entity, version = core.Entity(core.KindWorker, string(s.ID)), s.Version
+		e.doc, err = newDocRow(core.KindWorker, string(s.ID), normalizeWorker(s))
+	case *auth.Token:
+		entity, version = core.Entity(core.KindToken, s.ID), s.Version
+		e.doc, err = newDocRow(core.KindToken, s.ID, s)
+	case core.Document:
 		entity, version = s.Entity()
 		kind, id := entropy.SplitEntity(entity)
 		e.doc, err = newDocRow(kind, id, s)
-		if a, ok := s.(*entropy.Action); ok {
+		if a, ok := s.(*actions.Action); ok {
 			e.doc.action = newActionRow(a)
 		}
 	default:
@@ -152,7 +156,7 @@ func (e *entry) encodeState() (err error) {
 }
 
 // fault returns the error for a malformed change, which indicates a bug in the caller.
-func fault(c *entropy.Change, why string) error {
+func fault(c *core.Change, why string) error {
 	return entropy.Errorf(entropy.CodeInternal, "append %s: %s", c.Entity, why)
 }
 

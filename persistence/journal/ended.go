@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // Ended holds the fields of a finished job or action that retention rules need.
@@ -49,8 +50,8 @@ func (r *Reader) EachEnded(ctx context.Context, before time.Time, f func(Ended) 
 func (r *Reader) EndedActions(ctx context.Context, before time.Time, f func(Ended)) error {
 	return r.with(ctx, func(c *conn) error {
 		return c.each(ctx, "SELECT a.ordinal, a.id, d.record FROM action a JOIN doc d ON d.kind = ? AND d.id = a.id",
-			[]driver.Value{entropy.KindAction}, func(row []driver.Value) error {
-				var a entropy.Action
+			[]driver.Value{actions.KindAction}, func(row []driver.Value) error {
+				var a actions.Action
 				if err := json.Unmarshal([]byte(str(row[2])), &a); err != nil {
 					return err
 				}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Find resolves a prefix or suffix of a generated ID. An exact match takes precedence over a partial one.
@@ -18,7 +19,7 @@ func TestFind(t *testing.T) {
 	}
 	find := func(part string, want ...string) {
 		t.Helper()
-		got, err := j.Find(bg, part, 5, entropy.KindArray, entropy.KindJob)
+		got, err := j.Find(bg, part, 5, jobs.KindArray, entropy.KindJob)
 		if slices.Sort(got); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s means %v (%v), want %v", part, got, err, want)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/outboxkey"
 	"github.com/entropy-fabric/entropy/internal/format/turnlog"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -28,12 +29,12 @@ func (j *Journal) ForgetMessageKeys(ctx context.Context, before time.Time) (n in
 func (j *Journal) forgetRecords(ctx context.Context, before time.Time, condition string) (n int, _ error) {
 	sql := "SELECT principal, id, digest, entity FROM operation WHERE (principal, id) > (?, ?) AND (+principal = ? OR at_ms < ? AND " +
 		condition + ") ORDER BY principal, id LIMIT ?"
-	for last := (entropy.OperationRecord{}); ; {
-		var page []entropy.OperationRecord
+	for last := (core.OperationRecord{}); ; {
+		var page []core.OperationRecord
 		began, args := time.Now(), []driver.Value{last.Principal, last.ID, outboxkey.Principal, before.UnixMilli(), int64(stepEvents)}
 		err := j.with(ctx, func(c *conn) error {
 			return c.each(ctx, sql, args, func(row []driver.Value) error {
-				last = entropy.OperationRecord{Principal: str(row[0]), ID: str(row[1]), Digest: str(row[2]), Entity: str(row[3])}
+				last = core.OperationRecord{Principal: str(row[0]), ID: str(row[1]), Digest: str(row[2]), Entity: str(row[3])}
 				page = append(page, last)
 				return nil
 			})
@@ -54,7 +55,7 @@ func (j *Journal) forgetRecords(ctx context.Context, before time.Time, condition
 	}
 }
 
-func (w *writer) deleteOperations(records []entropy.OperationRecord) error {
+func (w *writer) deleteOperations(records []core.OperationRecord) error {
 	for i := range records {
 		if err := w.exec("DELETE FROM operation WHERE principal=? AND id=?", records[i].Principal, records[i].ID); err != nil {
 			return err
@@ -64,7 +65,7 @@ func (w *writer) deleteOperations(records []entropy.OperationRecord) error {
 }
 
 // spentRecords returns the records that no job needs. The jobs must be read after the records, so each call reads them again.
-func (j *Journal) spentRecords(ctx context.Context, records []entropy.OperationRecord) (spent []entropy.OperationRecord, _ error) {
+func (j *Journal) spentRecords(ctx context.Context, records []core.OperationRecord) (spent []core.OperationRecord, _ error) {
 	users := map[entropy.JobID]*entropy.Job{"": nil}
 	for i := range records {
 		id, needs, err := userOfRecord(&records[i])
@@ -82,7 +83,7 @@ func (j *Journal) spentRecords(ctx context.Context, records []entropy.OperationR
 }
 
 // userOfRecord returns the job that may still need a record, or "", and a function that reports whether it does.
-func userOfRecord(record *entropy.OperationRecord) (entropy.JobID, func(*entropy.Job) bool, error) {
+func userOfRecord(record *core.OperationRecord) (entropy.JobID, func(*entropy.Job) bool, error) {
 	switch record.Principal {
 	case outboxkey.Principal:
 		sender, entry, err := outboxkey.Parse(record.ID)

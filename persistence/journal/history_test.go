@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 var (
@@ -18,23 +20,23 @@ var (
 func BenchmarkHistory(b *testing.B) {
 	j := open(b, Config{Path: *historyFile, unsafe: true})
 	submit := submitCmd(entropy.JobSpec{Command: []string{"true"}})
-	jobs, changes := make([]*tracker, 250), make([]entropy.Change, 250)
+	trackers, changes := make([]*tracker, 250), make([]core.Change, 250)
 	for j.Seq() < *historyEvents {
 		claim := j.Seq()/1000 + 1
-		for i := range jobs {
-			jobs[i] = newTracker(entropy.NewID())
+		for i := range trackers {
+			trackers[i] = newTracker(entropy.NewID())
 		}
-		for _, step := range []func(*tracker) entropy.Change{
-			func(k *tracker) entropy.Change { return k.change(b, submit) },
-			func(k *tracker) entropy.Change { return k.assign(b, fmt.Sprint("worker-", claim%100), claim) },
-			func(k *tracker) entropy.Change { return k.ack(b) },
-			func(k *tracker) entropy.Change {
+		for _, step := range []func(*tracker) core.Change{
+			func(k *tracker) core.Change { return k.change(b, submit) },
+			func(k *tracker) core.Change { return k.assign(b, fmt.Sprint("worker-", claim%100), claim) },
+			func(k *tracker) core.Change { return k.ack(b) },
+			func(k *tracker) core.Change {
 				l := k.lease()
-				return k.change(b, entropy.Complete{WorkerID: l.WorkerID, Eligible: 3, Completion: entropy.Completion{JobID: k.job.ID,
-					AssignmentID: l.AssignmentID, SpoolID: "spool-1", CompletionSeq: 1, Outcome: entropy.OutcomeSucceeded, ExitCode: new(0)}})
+				return k.change(b, jobs.Complete{WorkerID: l.WorkerID, Eligible: 3, Completion: jobs.Completion{JobID: k.job.ID,
+					AssignmentID: l.AssignmentID, SpoolID: "spool-1", CompletionSeq: 1, Outcome: jobs.OutcomeSucceeded, ExitCode: new(0)}})
 			},
 		} {
-			for i, k := range jobs {
+			for i, k := range trackers {
 				changes[i] = step(k)
 			}
 			must(b, j, changes...)

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
@@ -13,7 +15,7 @@ import (
 func (r *Reader) Job(ctx context.Context, id entropy.JobID) (job *entropy.Job, err error) {
 	err = r.with(ctx, func(c *conn) error {
 		row, err := c.one(ctx, "SELECT "+jobColumns+" FROM job j "+jobJoins+" WHERE j.ordinal=(SELECT no FROM entity WHERE name=?)",
-			entropy.Entity(entropy.KindJob, string(id)))
+			core.Entity(entropy.KindJob, string(id)))
 		if err != nil {
 			return err
 		}
@@ -71,7 +73,7 @@ func (s *stored) recordedJob() (*entropy.Job, error) {
 	if s.omitEnv {
 		spec = emptyEnv(spec)
 	}
-	j, err := entropy.DecodeJob([]byte(s.record), spec)
+	j, err := jobs.DecodeJob([]byte(s.record), spec)
 	if err != nil {
 		err = fmt.Errorf("job %s: %w", s.id, err)
 	}
@@ -121,7 +123,7 @@ func (s *stored) applyRow(j *entropy.Job, row []driver.Value) error {
 	if s.omitEnv && e.Type == entropy.JobSubmitted {
 		e.Attrs = emptyEnv(e.Attrs)
 	}
-	d, err := entropy.DecodeJobEvent(e)
+	d, err := jobs.DecodeJobEvent(e)
 	if err != nil {
 		return err
 	}

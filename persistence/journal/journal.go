@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // Journal is an open journal. Its methods are safe for concurrent use, except for Tap, which must be called before
@@ -21,8 +22,8 @@ type Journal struct {
 	w     *writer // used only by the committer
 
 	checkpoints *checkpointer
-	taps        []func([]entropy.Change)
-	changes     []entropy.Change // a buffer that notifyTaps reuses
+	taps        []func([]core.Change)
+	changes     []core.Change // a buffer that notifyTaps reuses
 
 	seq      atomic.Uint64 // the seq of the last durable event
 	readOnly atomic.Bool
@@ -63,7 +64,7 @@ func (j *Journal) Err() error {
 // Tap registers f, which the committer calls with every committed batch, in commit order, after COMMIT and before
 // the batch's appends return. Each change's Events have Seq, Version and EntityID filled in. f must not modify or
 // retain the slices, and must not block, because all appends wait for it. Call Tap before the first Append.
-func (j *Journal) Tap(f func(batch []entropy.Change)) { j.taps = append(j.taps, f) }
+func (j *Journal) Tap(f func(batch []core.Change)) { j.taps = append(j.taps, f) }
 
 // Append commits the changes atomically and returns the position of the last event. On success, the events are
 // durable and the taps have seen them. The journal reads the changes' states until then, and the caller must never
@@ -79,7 +80,7 @@ func (j *Journal) Tap(f func(batch []entropy.Change)) { j.taps = append(j.taps, 
 //   - CodeInternal: the changes are inconsistent.
 //
 // Any code other than CodeUnknown means that nothing was stored.
-func (j *Journal) Append(ctx context.Context, changes ...entropy.Change) (entropy.Position, error) {
+func (j *Journal) Append(ctx context.Context, changes ...core.Change) (entropy.Position, error) {
 	if len(changes) == 0 {
 		return entropy.Position{Epoch: j.epoch, Seq: j.Seq()}, nil
 	}
@@ -108,7 +109,7 @@ func (j *Journal) Append(ctx context.Context, changes ...entropy.Change) (entrop
 // AppendThen is an asynchronous Append of one change. The journal takes ownership of the change and its events. It
 // invokes the callback exactly once with the error that Append would return, possibly before AppendThen returns. The
 // callback must not block, because all appends wait for it.
-func (j *Journal) AppendThen(change entropy.Change, then func(error)) {
+func (j *Journal) AppendThen(change core.Change, then func(error)) {
 	r := &request{entries: []entry{{change: change}}, then: then}
 	err := r.prepare(&j.buffers)
 	if err == nil {

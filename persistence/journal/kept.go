@@ -5,6 +5,8 @@ import (
 	"database/sql/driver"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 const (
@@ -18,7 +20,7 @@ func (w *writer) keepEvents(p *piece) error {
 	for _, no := range p.order {
 		l := p.lives[no]
 		kind, _ := entropy.SplitEntity(l.name)
-		if l.keep == nil || kind != entropy.KindJob && kind != entropy.KindArray && kind != entropy.KindAction {
+		if l.keep == nil || kind != entropy.KindJob && kind != jobs.KindArray && kind != actions.KindAction {
 			continue
 		}
 		const sql = "INSERT OR REPLACE INTO kept_event(" + keptColumns + ") SELECT " + keptColumns + " FROM event WHERE entity=? AND +seq <= ?"

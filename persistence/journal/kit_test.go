@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // The helpers in this file build changes with the real state machines, as the actors do.
@@ -32,7 +34,7 @@ func newTracker(id string) *tracker {
 
 // change runs a command through the job's state machine and returns the change to append. It updates the tracker on the
 // assumption that the append will succeed.
-func (k *tracker) change(tb testing.TB, cmd entropy.JobCommand) entropy.Change {
+func (k *tracker) change(tb testing.TB, cmd jobs.JobCommand) core.Change {
 	tb.Helper()
 	k.now = k.now.Add(time.Millisecond)
 	d, err := k.job.Decide(cmd, k.now)
@@ -43,7 +45,7 @@ func (k *tracker) change(tb testing.TB, cmd entropy.JobCommand) entropy.Change {
 	if err != nil {
 		tb.Fatalf("apply %T: %v", cmd, err)
 	}
-	ch := entropy.Change{Entity: entropy.Entity(entropy.KindJob, string(k.job.ID)), Expected: k.job.Version, Before: k.job, State: next}
+	ch := core.Change{Entity: core.Entity(entropy.KindJob, string(k.job.ID)), Expected: k.job.Version, Before: k.job, State: next}
 	for i := range d.Events {
 		e, err := d.Events[i].Envelope()
 		if err != nil {
@@ -55,56 +57,56 @@ func (k *tracker) change(tb testing.TB, cmd entropy.JobCommand) entropy.Change {
 	return ch
 }
 
-func submitCmd(s entropy.JobSpec) entropy.Submit {
+func submitCmd(s entropy.JobSpec) jobs.Submit {
 	h, err := s.SpecHash()
 	if err != nil {
 		panic(err)
 	}
-	return entropy.Submit{Spec: s, SpecHash: h, Principal: "admin:test"}
+	return jobs.Submit{Spec: s, SpecHash: h, Principal: "admin:test"}
 }
 
-func (k *tracker) submit(tb testing.TB, s entropy.JobSpec) entropy.Change {
+func (k *tracker) submit(tb testing.TB, s entropy.JobSpec) core.Change {
 	return k.change(tb, submitCmd(s))
 }
 
-func (k *tracker) assign(tb testing.TB, worker string, claimSeq uint64) entropy.Change {
-	return k.change(tb, entropy.Assign{AssignmentID: entropy.AssignmentID(entropy.NewID()), WorkerID: entropy.WorkerID(worker),
+func (k *tracker) assign(tb testing.TB, worker string, claimSeq uint64) core.Change {
+	return k.change(tb, jobs.Assign{AssignmentID: entropy.AssignmentID(entropy.NewID()), WorkerID: entropy.WorkerID(worker),
 		Incarnation: 1, ClaimSeq: claimSeq, TTL: 15 * time.Second})
 }
 
-func (k *tracker) lease() entropy.Lease { return *k.job.Lease }
+func (k *tracker) lease() jobs.Lease { return *k.job.Lease }
 
-func (k *tracker) ack(tb testing.TB) entropy.Change {
+func (k *tracker) ack(tb testing.TB) core.Change {
 	l := k.lease()
-	return k.change(tb, entropy.Ack{AssignmentID: l.AssignmentID, WorkerID: l.WorkerID})
+	return k.change(tb, jobs.Ack{AssignmentID: l.AssignmentID, WorkerID: l.WorkerID})
 }
 
-func (k *tracker) succeed(tb testing.TB) entropy.Change {
+func (k *tracker) succeed(tb testing.TB) core.Change {
 	l, code := k.lease(), 0
-	return k.change(tb, entropy.Complete{WorkerID: l.WorkerID, Eligible: 3, Completion: entropy.Completion{JobID: k.job.ID,
-		AssignmentID: l.AssignmentID, SpoolID: "spool-1", CompletionSeq: 1, Outcome: entropy.OutcomeSucceeded, ExitCode: &code,
+	return k.change(tb, jobs.Complete{WorkerID: l.WorkerID, Eligible: 3, Completion: jobs.Completion{JobID: k.job.ID,
+		AssignmentID: l.AssignmentID, SpoolID: "spool-1", CompletionSeq: 1, Outcome: jobs.OutcomeSucceeded, ExitCode: &code,
 		Artifacts: []entropy.Artifact{{Name: "out.sum", SHA256: submitCmd(spec()).SpecHash, Size: 65}},
-		Usage:     &entropy.Usage{UserCPU: entropy.Duration(3 * time.Millisecond), MaxRSS: 4 << 20}}})
+		Usage:     &jobs.Usage{UserCPU: entropy.Duration(3 * time.Millisecond), MaxRSS: 4 << 20}}})
 }
 
-func (k *tracker) lose(tb testing.TB) entropy.Change {
-	return k.change(tb, entropy.EndLease{AssignmentID: k.lease().AssignmentID, Cause: entropy.CauseLeaseExpired, Eligible: 3})
+func (k *tracker) lose(tb testing.TB) core.Change {
+	return k.change(tb, jobs.EndLease{AssignmentID: k.lease().AssignmentID, Cause: jobs.CauseLeaseExpired, Eligible: 3})
 }
 
-func (k *tracker) reattach(tb testing.TB, l entropy.Lease) entropy.Change {
-	return k.change(tb, entropy.Reattach{AssignmentID: l.AssignmentID, WorkerID: l.WorkerID, Incarnation: l.Incarnation, TTL: l.TTL.D()})
+func (k *tracker) reattach(tb testing.TB, l jobs.Lease) core.Change {
+	return k.change(tb, jobs.Reattach{AssignmentID: l.AssignmentID, WorkerID: l.WorkerID, Incarnation: l.Incarnation, TTL: l.TTL.D()})
 }
 
-func (k *tracker) requeue(tb testing.TB) entropy.Change {
+func (k *tracker) requeue(tb testing.TB) core.Change {
 	k.now = k.job.RetryAt.Add(time.Millisecond)
-	return k.change(tb, entropy.Wake{})
+	return k.change(tb, jobs.Wake{})
 }
 
 // register returns the change that registers a worker, and the resulting worker.
-func register(tb testing.TB, id string) (entropy.Change, *entropy.Worker) {
+func register(tb testing.TB, id string) (core.Change, *jobs.Worker) {
 	tb.Helper()
-	w := &entropy.Worker{ID: entropy.WorkerID(id)}
-	events, _, err := w.Register(entropy.Registration{Nonce: entropy.NewID(), KeyHash: "k", BootID: "b", SpoolID: "s", Slots: 4,
+	w := &jobs.Worker{ID: entropy.WorkerID(id)}
+	events, _, err := w.Register(jobs.Registration{Nonce: entropy.NewID(), KeyHash: "k", BootID: "b", SpoolID: "s", Slots: 4,
 		Hostname: "host-" + id, Labels: map[string]string{"os": "linux"}, Handlers: []string{"noop"}, Resources: entropy.Resources{"cpu": 4 * entropy.Unit}}, epoch0)
 	if err != nil {
 		tb.Fatal(err)
@@ -112,10 +114,10 @@ func register(tb testing.TB, id string) (entropy.Change, *entropy.Worker) {
 	return workerChange(tb, w, events)
 }
 
-func workerChange(tb testing.TB, w *entropy.Worker, events []entropy.WorkerEvent) (entropy.Change, *entropy.Worker) {
+func workerChange(tb testing.TB, w *jobs.Worker, events []jobs.WorkerEvent) (core.Change, *jobs.Worker) {
 	tb.Helper()
 	next := w.Clone()
-	ch := entropy.Change{Entity: entropy.Entity(entropy.KindWorker, string(w.ID)), Expected: w.Version, Before: w, State: next}
+	ch := core.Change{Entity: core.Entity(core.KindWorker, string(w.ID)), Expected: w.Version, Before: w, State: next}
 	for i := range events {
 		if err := next.Apply(events[i]); err != nil {
 			tb.Fatal(err)
@@ -151,7 +153,7 @@ func open(tb testing.TB, cfg Config) *Journal {
 }
 
 // must appends or fails the test.
-func must(tb testing.TB, j *Journal, changes ...entropy.Change) entropy.Position {
+func must(tb testing.TB, j *Journal, changes ...core.Change) entropy.Position {
 	tb.Helper()
 	p, err := j.Append(context.Background(), changes...)
 	if err != nil {

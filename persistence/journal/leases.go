@@ -3,7 +3,7 @@ package journal
 import (
 	"slices"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // leaseRows collects a batch's changes to the lease table. Each job's changes are applied in order, so that the
@@ -55,6 +55,6 @@ func (l *leaseRows) flush() error {
 	return nil
 }
 
-func (w *writer) addLease(no int64, l *entropy.Lease) {
+func (w *writer) addLease(no int64, l *jobs.Lease) {
 	w.leases.add(no, string(l.AssignmentID), string(l.WorkerID), int64(l.Incarnation), int64(l.ClaimSeq))
 }

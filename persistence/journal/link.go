@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // The kinds of rows of the table job_link.
@@ -71,8 +72,8 @@ func (r *Reader) States(ctx context.Context, ids []entropy.JobID) (map[entropy.J
 }
 
 // Members tallies an array's members by state. The tally is empty if the array does not exist.
-func (r *Reader) Members(ctx context.Context, array entropy.JobID) (entropy.ArrayTally, error) {
-	t := entropy.ArrayTally{States: make(map[entropy.State]int64)}
+func (r *Reader) Members(ctx context.Context, array entropy.JobID) (jobs.ArrayTally, error) {
+	t := jobs.ArrayTally{States: make(map[entropy.State]int64)}
 	err := r.with(ctx, func(c *conn) error {
 		var bad int64 // the ordinal of the first unsuccessful member; ordinals follow index order
 		const sql = `SELECT j.state, count(*), min(l.ordinal), max(j.finished_ms), sum(j.held) FROM job_link l JOIN job j ON j.ordinal = l.ordinal
@@ -139,10 +140,10 @@ func (r *Reader) EachOpenArray(ctx context.Context, f func(id entropy.JobID, ope
 }
 
 // UnmadeArrays returns the arrays that have members not yet created, ordered by ID.
-func (r *Reader) UnmadeArrays(ctx context.Context) (arrays []*entropy.Array, err error) {
+func (r *Reader) UnmadeArrays(ctx context.Context) (arrays []*jobs.Array, err error) {
 	err = r.with(ctx, func(c *conn) error {
 		return c.each(ctx, `SELECT record FROM doc WHERE kind = 'array' AND instr(record, '"rest":') ORDER BY id`, nil, func(row []driver.Value) error {
-			a := new(entropy.Array)
+			a := new(jobs.Array)
 			err := json.Unmarshal([]byte(str(row[0])), a)
 			if a.Unmade() > 0 {
 				arrays = append(arrays, a)

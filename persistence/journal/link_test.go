@@ -9,13 +9,15 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // layOut returns the changes that create an array and its members.
-func layOut(t *testing.T, id entropy.JobID, n int, s entropy.JobSpec) ([]entropy.Change, []*tracker) {
+func layOut(t *testing.T, id entropy.JobID, n int, s entropy.JobSpec) ([]core.Change, []*tracker) {
 	t.Helper()
-	g, err := entropy.NewGroup([]entropy.Submission{{ID: id, Spec: s, Array: &entropy.ArraySpec{Last: n - 1}}}, "admin:t", epoch0)
+	g, err := jobs.NewGroup([]entropy.Submission{{ID: id, Spec: s, Array: &entropy.ArraySpec{Last: n - 1}}}, "admin:t", epoch0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,12 +25,12 @@ func layOut(t *testing.T, id entropy.JobID, n int, s entropy.JobSpec) ([]entropy
 	if err != nil {
 		t.Fatal(err)
 	}
-	changes := []entropy.Change{ch}
+	changes := []core.Change{ch}
 	members := make([]*tracker, n)
 	for i := range g.Jobs {
 		j := &g.Jobs[i]
 		members[i] = newTracker(string(j.ID))
-		changes = append(changes, members[i].change(t, entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Principal: "admin:t", Blocked: len(s.After) > 0}))
+		changes = append(changes, members[i].change(t, jobs.Submit{Spec: j.Spec, SpecHash: j.Hash, Principal: "admin:t", Blocked: len(s.After) > 0}))
 	}
 	return changes, members
 }
@@ -41,7 +43,7 @@ func TestArraysAndDependencies(t *testing.T) {
 	up := newTracker("up")
 	must(t, j, up.submit(t, spec()))
 	s := spec()
-	s.Tenant, s.Labels, s.After = "lab", map[string]string{"team": "x"}, []entropy.Dependency{{Job: "up"}, {Job: "up", On: entropy.OnEnd}}
+	s.Tenant, s.Labels, s.After = "lab", map[string]string{"team": "x"}, []entropy.Dependency{{Job: "up"}, {Job: "up", On: jobs.OnEnd}}
 	changes, _ := layOut(t, "arr", 25, s)
 	taken := newTracker("arr.24") // if one member's ID is in use, the whole array is rejected
 	must(t, j, taken.submit(t, spec()))
@@ -65,10 +67,10 @@ func TestArraysAndDependencies(t *testing.T) {
 		t.Fatalf("blocked %v, %v", blocked, err)
 	}
 	for i, m := range members[:20] {
-		must(t, j, m.change(t, entropy.Settle{}))
+		must(t, j, m.change(t, jobs.Settle{}))
 		must(t, j, m.assign(t, "w1", uint64(i+1)), m.ack(t), m.succeed(t))
 	}
-	must(t, j, members[22].change(t, entropy.Settle{Broken: "up failed"}), members[21].change(t, entropy.Cancel{}))
+	must(t, j, members[22].change(t, jobs.Settle{Broken: "up failed"}), members[21].change(t, jobs.Cancel{}))
 	checkArray(t, j)
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
@@ -145,7 +147,7 @@ func TestVerifyFindsBrokenLinks(t *testing.T) {
 		s.After = []entropy.Dependency{{Job: "up"}}
 		up := newTracker("up")
 		changes, _ := layOut(t, "arr", 3, s)
-		must(t, j, append([]entropy.Change{up.submit(t, spec())}, changes...)...)
+		must(t, j, append([]core.Change{up.submit(t, spec())}, changes...)...)
 		if err := j.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -163,11 +165,11 @@ func TestLargestArray(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	t.Parallel()
 	j := open(t, Config{})
-	changes, _ := layOut(t, "big", entropy.MaxArray, spec())
+	changes, _ := layOut(t, "big", jobs.MaxArray, spec())
 	start := time.Now()
 	must(t, j, changes...)
-	t.Logf("%d members in %s", entropy.MaxArray, time.Since(start))
-	if tally, err := j.Members(bg, "big"); err != nil || tally.States[entropy.Pending] != entropy.MaxArray {
+	t.Logf("%d members in %s", jobs.MaxArray, time.Since(start))
+	if tally, err := j.Members(bg, "big"); err != nil || tally.States[entropy.Pending] != jobs.MaxArray {
 		t.Errorf("%v %v", tally, err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // These SQL fragments describe the members of the array_row y.
@@ -22,7 +23,7 @@ const (
 const arrayColumns = "ordinal, id, number, principal, title, rest, created_ms"
 
 // arrayValues returns an array's values for arrayColumns.
-func arrayValues(no int64, a *entropy.Array) []driver.Value {
+func arrayValues(no int64, a *jobs.Array) []driver.Value {
 	var rest entropy.State
 	if a.Unmade() > 0 {
 		rest = entropy.Pending
@@ -32,7 +33,7 @@ func arrayValues(no int64, a *entropy.Array) []driver.Value {
 	return []driver.Value{no, string(a.ID), int64(a.Number), a.Principal, titleOf(&a.Spec), string(rest), a.CreatedAt.UnixMilli()}
 }
 
-func (w *writer) storeArray(no int64, a *entropy.Array) error {
+func (w *writer) storeArray(no int64, a *jobs.Array) error {
 	return w.exec("INSERT INTO array_row("+arrayColumns+", finished_ms) VALUES (?,?,?,?,?,?,?,0) "+
 		"ON CONFLICT DO UPDATE SET title = excluded.title, rest = excluded.rest", arrayValues(no, a)...)
 }
@@ -46,7 +47,7 @@ func (w *writer) forgetArray(no int64) error {
 	return w.exec("DELETE FROM array_row WHERE ordinal = ?", no)
 }
 
-func (v *verifier) compareArray(p *replay, a *entropy.Array) error {
+func (v *verifier) compareArray(p *replay, a *jobs.Array) error {
 	if !v.backfilled {
 		return nil
 	}
@@ -78,7 +79,7 @@ func hasMember(belongs string, states ...entropy.State) string {
 func rowKey(sort, belongs string) string {
 	unfinished := []entropy.State{entropy.Running, entropy.Assigned, entropy.Lost, entropy.Retrying, entropy.Pending, entropy.Scheduled}
 	switch sort {
-	case "state": // as in entropy.ArrayTally.State
+	case "state": // as in jobs.ArrayTally.State
 		sql := "CASE"
 		when := func(cond string, s entropy.State) { sql += " WHEN " + cond + " THEN '" + stateKey(s) + "'" }
 		for _, s := range unfinished {

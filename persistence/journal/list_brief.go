@@ -7,13 +7,14 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // foldKey is a SQL expression that is equal for array members that can be folded into one row of a listing, and
 // NULL for other jobs; see [entropy.JobFilter].
 const foldKey = `CASE WHEN j.state IN ('scheduled', 'pending', 'canceled') AND ` + isMember + `
 		AND NOT instr(ifnull(r.record, ''), '"started_at"')
-		AND NOT EXISTS (SELECT 1 FROM event v WHERE v.entity = j.ordinal AND v.version > 1 AND v.type = '` + entropy.JobStarted + `')
+		AND NOT EXISTS (SELECT 1 FROM event v WHERE v.entity = j.ordinal AND v.version > 1 AND v.type = '` + jobs.JobStarted + `')
 	THEN format('%s %s %d %d %d', ` + arrayOf + `, j.state, j.held, j.blocked, j.priority) END`
 
 // fold collapses array members that have the same foldKey into one row of a listing. Of each group it keeps the last

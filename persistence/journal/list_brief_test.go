@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves J-10: with JobFilter.Fold, array members share one row only if they never started and have the same status.
@@ -16,8 +17,8 @@ func TestBriefListing(t *testing.T) {
 	s.Name, s.Env[`"}`], s.Env["Z"], s.Queue = `"env":{`, `\"},"`, `\`, "q"
 	changes, m := layOut(t, "a", 8, s)
 	must(t, j, changes...)
-	must(t, j, m[1].change(t, entropy.Hold{}), m[5].change(t, entropy.Hold{}), m[2].change(t, entropy.Reprioritize{Priority: 3}),
-		m[3].change(t, entropy.Cancel{}), m[4].assign(t, "w", 1), m[4].ack(t), m[4].lose(t), m[4].requeue(t))
+	must(t, j, m[1].change(t, jobs.Hold{}), m[5].change(t, jobs.Hold{}), m[2].change(t, jobs.Reprioritize{Priority: 3}),
+		m[3].change(t, jobs.Cancel{}), m[4].assign(t, "w", 1), m[4].ack(t), m[4].lose(t), m[4].requeue(t))
 	must(t, j, newTracker("a.99").submit(t, entropy.JobSpec{Handler: "h", Queue: "q", Payload: []byte(`{"env":{"a":{}}}`), Env: s.Env}))
 	for range 2 {
 		page, err := j.Jobs(bg, entropy.JobFilter{Queue: "q", OmitEnv: true, Fold: true})

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
@@ -89,13 +91,13 @@ func BenchmarkListings(b *testing.B) {
 // writeHistory writes finished jobs at a constant rate until now. A quarter are array members, and only the first has
 // the user, tenant, queue and label "old". Members have 4 KB of environment, and other jobs 0.8 KB.
 // It returns the times that the routes name.
-func writeHistory(b *testing.B, path string, jobs int) *strings.Replacer {
+func writeHistory(b *testing.B, path string, jobCount int) *strings.Replacer {
 	j, now, interval := open(b, Config{Path: path, unsafe: true}), time.Now().UTC().Truncate(time.Hour), 365*24*time.Hour/time.Duration(*listLarge)
-	first := now.Add(-time.Duration(jobs+1) * interval)
+	first := now.Add(-time.Duration(jobCount+1) * interval)
 	s := entropy.JobSpec{Command: []string{"python3", "train.py"}}
 	plain, login := map[string]string{"PATH": strings.Repeat("/opt/apps/bin:", 60)}, map[string]string{"PATH": strings.Repeat("/opt/apps/bin:", 290)}
-	var changes []entropy.Change
-	for i := range jobs {
+	var changes []core.Change
+	for i := range jobCount {
 		k, user := newTracker(entropy.NewID()), name("user%d", i/50%8)
 		k.now = first.Add(time.Duration(i) * interval)
 		s.Name, s.Tenant, s.Queue, s.Labels, s.Array = name("fit%d", i/250%4), name("lab%d", i/250%2), "", map[string]string{"team": name("t%d", i%3)}, nil
@@ -104,7 +106,7 @@ func writeHistory(b *testing.B, path string, jobs int) *strings.Replacer {
 		}
 		if index, id := i%1000-750, entropy.JobID(name("array%d", i/1000)); index >= 0 {
 			if user, s.Env = "user0", login; index == 0 {
-				c, err := (&entropy.Array{ID: id, Version: 1, Spec: s, Count: 250, Last: 249, Principal: personPrefix + user, CreatedAt: k.now}).Change()
+				c, err := (&jobs.Array{ID: id, Version: 1, Spec: s, Count: 250, Last: 249, Principal: personPrefix + user, CreatedAt: k.now}).Change()
 				wantCode(b, err, "")
 				changes = append(changes, c)
 			}
@@ -113,13 +115,13 @@ func writeHistory(b *testing.B, path string, jobs int) *strings.Replacer {
 		cmd := submitCmd(s)
 		cmd.Principal, cmd.Number = personPrefix+user, uint64(i+1)
 		if changes = append(changes, k.change(b, cmd)); i%10 == 9 {
-			changes = append(changes, k.change(b, entropy.Cancel{}))
+			changes = append(changes, k.change(b, jobs.Cancel{}))
 		} else {
 			changes = append(changes, k.assign(b, name("w%d", i%4), uint64(i+1)), k.ack(b))
 			k.now = k.now.Add(time.Duration(i*7919%100_000) * time.Millisecond)
 			changes = append(changes, k.succeed(b))
 		}
-		if i%250 == 249 || i == jobs-1 {
+		if i%250 == 249 || i == jobCount-1 {
 			must(b, j, changes...)
 			changes = nil
 		}

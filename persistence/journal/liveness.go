@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Liveness records when each worker was last heard from, so that this survives a restart (L-3). It is not part of
@@ -15,7 +16,7 @@ type Liveness struct {
 	Listening time.Duration                      `json:"listening"`      // a clock that runs only while the control plane can receive heartbeats
 	Heard     map[entropy.WorkerID]time.Duration `json:"heard"`          // each worker's last contact, on the Listening clock
 	Seen      map[entropy.WorkerID]time.Time     `json:"seen,omitempty"` // each worker's last contact, by the wall clock
-	Away      []entropy.Absence                  `json:"away,omitempty"` // the control plane's outages, oldest first
+	Away      []jobs.Absence                     `json:"away,omitempty"` // the control plane's outages, oldest first
 	SavedAt   time.Time                          `json:"-"`              // wall clock, set by SaveLiveness
 
 	// Extended holds the time, on the Listening clock, at which each extended lease counts as renewed.

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // A restored or promoted journal cannot know which job numbers the original journal assigned after the copy was made.
@@ -114,7 +115,7 @@ func (w *writer) forgetNumber(l *cutEntity) error {
 	switch kind, id := entropy.SplitEntity(l.name); {
 	case l.job != nil:
 		return w.exec("DELETE FROM job_number WHERE number=?", int64(l.job.Number))
-	case kind == entropy.KindArray:
+	case kind == jobs.KindArray:
 		return w.exec("DELETE FROM job_number WHERE number=(SELECT record ->> 'number' FROM doc WHERE kind=? AND id=?)", kind, id)
 	}
 	return nil

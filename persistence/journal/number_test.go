@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // runNumbered takes a job with a number from submitted to succeeded.
@@ -15,7 +17,7 @@ func runNumbered(t *testing.T, j *Journal, id string, number uint64) {
 	t.Helper()
 	k, cmd := newTracker(id), submitCmd(spec())
 	cmd.Number = number
-	for _, ch := range []entropy.Change{k.change(t, cmd), k.assign(t, "w1", number), k.ack(t), k.succeed(t)} {
+	for _, ch := range []core.Change{k.change(t, cmd), k.assign(t, "w1", number), k.ack(t), k.succeed(t)} {
 		must(t, j, ch)
 	}
 }
@@ -45,7 +47,7 @@ func TestNumbersAreNotReused(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "journal.db")
 	j := open(t, Config{Path: path})
-	array, err := (&entropy.Array{ID: "arr", Version: 1, Number: 1, Spec: spec(), CreatedAt: epoch0}).Change()
+	array, err := (&jobs.Array{ID: "arr", Version: 1, Number: 1, Spec: spec(), CreatedAt: epoch0}).Change()
 	noError(t, err)
 	must(t, j, array)
 	runNumbered(t, j, "kept", 2)
@@ -114,7 +116,7 @@ func TestNumbersJumpWithAge(t *testing.T) {
 func TestNumericIDs(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{})
-	array, err := (&entropy.Array{ID: "9", Version: 1, Spec: spec(), CreatedAt: epoch0}).Change()
+	array, err := (&jobs.Array{ID: "9", Version: 1, Spec: spec(), CreatedAt: epoch0}).Change()
 	noError(t, err)
 	must(t, j, array)
 	for _, id := range []string{"4", "5", "007", "10", "11", "6x"} {
@@ -133,7 +135,7 @@ func TestNumbersJumpFromThePolicy(t *testing.T) {
 	event, policy, err := before.Change(entropy.Policy{NextJobNumber: 50_000_000}, "", entropy.Operation{}, epoch0)
 	noError(t, err)
 	entity, _ := before.Entity()
-	must(t, j, entropy.Change{Entity: entity, Events: []entropy.Event{event}, Before: before, State: policy})
+	must(t, j, core.Change{Entity: entity, Events: []entropy.Event{event}, Before: before, State: policy})
 	noError(t, j.Close())
 	_, err = Promote(t.Context(), path)
 	noError(t, err)

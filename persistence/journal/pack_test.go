@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 func unpacked(t testing.TB, b []byte) string {
@@ -44,7 +45,7 @@ func TestPackedSize(t *testing.T) {
 	}
 	k := newTracker(entropy.NewID())
 	var text, stored int
-	for _, ch := range []entropy.Change{k.submit(t, spec()), k.assign(t, "w1", 1), k.ack(t), k.succeed(t)} {
+	for _, ch := range []core.Change{k.submit(t, spec()), k.assign(t, "w1", 1), k.ack(t), k.succeed(t)} {
 		for i := range ch.Events {
 			body, err := appendBody(nil, &ch.Events[i])
 			if err != nil || !json.Valid(body) {

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	ledger "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
@@ -111,7 +113,7 @@ func childLedger() error {
 				}
 				e := entropy.Event{ID: fmt.Sprintf("e-%d-%d", p, i), EntityID: fmt.Sprint("disk:", p), Type: "disk.read", TS: epoch0.Add(time.Duration(i) * time.Second)}
 				body := strings.Repeat("x", 50*i)
-				_, _, err = l.Record(context.Background(), epoch0, []entropy.Observation{{Event: e, Body: []byte(`{"id":"` + e.ID + body + `"}`), Origin: "test"}}, nil)
+				_, _, err = l.Record(context.Background(), epoch0, []analysis.Observation{{Event: e, Body: []byte(`{"id":"` + e.ID + body + `"}`), Origin: "test"}}, nil)
 				if err == nil {
 					err = ack(e.ID, 1)
 				}
@@ -143,11 +145,11 @@ func produce(j *Journal, prefix string, p, jobs int, ack func(string, int) error
 	t := new(fatalTB)
 	for i := range jobs {
 		k := newTracker(fmt.Sprintf("%s-%d-%d", prefix, p, i))
-		steps := []func() entropy.Change{
-			func() entropy.Change { return k.submit(t, spec()) },
-			func() entropy.Change { return k.assign(t, name("w%d", p), uint64(i+1)) },
-			func() entropy.Change { return k.ack(t) },
-			func() entropy.Change { return k.succeed(t) },
+		steps := []func() core.Change{
+			func() core.Change { return k.submit(t, spec()) },
+			func() core.Change { return k.assign(t, name("w%d", p), uint64(i+1)) },
+			func() core.Change { return k.ack(t) },
+			func() core.Change { return k.succeed(t) },
 		}
 		for n, step := range steps {
 			if _, err := j.Append(context.Background(), step()); err != nil {
@@ -308,7 +310,7 @@ func childLedgerEIO() error {
 	}
 	record := func(id string) {
 		e := entropy.Event{ID: id, EntityID: "disk:1", Type: "disk.read", TS: epoch0}
-		if _, _, err := l.Record(context.Background(), epoch0, []entropy.Observation{{Event: e, Body: []byte(`{"id":"` + id + `"}`), Origin: "test"}}, nil); err == nil {
+		if _, _, err := l.Record(context.Background(), epoch0, []analysis.Observation{{Event: e, Body: []byte(`{"id":"` + id + `"}`), Origin: "test"}}, nil); err == nil {
 			fmt.Println(id)
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // This file computes the rows of the derived tables from an entity's state. The writer stores these rows, and Verify
@@ -95,7 +97,7 @@ func newJobRow(j, before *entropy.Job, expected uint64, shared *sharedSpec) (*jo
 }
 
 // stateBefore returns the job's state before the change, or nil if the caller did not provide it.
-func stateBefore(c *entropy.Change) *entropy.Job {
+func stateBefore(c *core.Change) *entropy.Job {
 	if b, ok := c.Before.(*entropy.Job); ok && b != nil && b.Version == c.Expected {
 		return b
 	}
@@ -164,7 +166,7 @@ func newDocRow(kind, id string, state any) (*docRow, error) {
 
 // normalizeWorker returns a copy of w with empty collections set to nil. Its events do not distinguish the two, so its record
 // must not either.
-func normalizeWorker(w *entropy.Worker) *entropy.Worker {
+func normalizeWorker(w *jobs.Worker) *jobs.Worker {
 	c := *w
 	if len(c.Labels) == 0 {
 		c.Labels = nil
@@ -180,8 +182,8 @@ func normalizeWorker(w *entropy.Worker) *entropy.Worker {
 
 // leaseStep is a change's effect on the lease table.
 type leaseStep struct {
-	drop  bool           // delete the job's row
-	grant *entropy.Lease // then insert this lease, which fails if the job still has one
+	drop  bool        // delete the job's row
+	grant *jobs.Lease // then insert this lease, which fails if the job still has one
 }
 
 // grant is one assignment given to a worker in reply to a claim, its request for jobs.
@@ -204,9 +206,9 @@ func (e *entry) planLease(j *entropy.Job) error {
 		switch events[i].Type {
 		case entropy.JobAssigned:
 			granted, endedFirst, reattached = i, ended, false
-		case entropy.JobReattached:
+		case jobs.JobReattached:
 			granted, reattached = i, true
-		case entropy.JobReleased, entropy.JobLost, entropy.JobAttemptFailed, entropy.JobPreempted, entropy.JobSnoozed, entropy.JobSlept:
+		case entropy.JobReleased, entropy.JobLost, jobs.JobAttemptFailed, jobs.JobPreempted, jobs.JobSnoozed, jobs.JobSlept:
 			ended = true
 		}
 	}
@@ -220,7 +222,7 @@ func (e *entry) planLease(j *entropy.Job) error {
 }
 
 // mayHoldLease reports whether the job can have had a lease before the change.
-func mayHoldLease(c *entropy.Change) bool {
+func mayHoldLease(c *core.Change) bool {
 	b := stateBefore(c)
 	return c.Expected > 0 && (b == nil || b.Lease != nil)
 }
@@ -237,7 +239,7 @@ func (e *entry) addGrants(j *entropy.Job, granted int, reattached bool) error {
 			e.claims = append(e.claims, grant{l.WorkerID, l.Incarnation, l.ClaimSeq, entropy.Held{JobID: j.ID, AssignmentID: l.AssignmentID}})
 			continue
 		}
-		d, err := entropy.DecodeJobEvent(*ev)
+		d, err := jobs.DecodeJobEvent(*ev)
 		if err != nil {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // query selects jobs through one index. The job table has the alias j. A unary "+" in a condition stops SQLite from
@@ -127,7 +128,7 @@ func filterQuery(f *entropy.JobFilter) query {
 	if f.Name != "" {
 		q.lookUp("j.name = ? AND j.name <> ''", f.Name)
 	}
-	if f.Queue == entropy.DefaultQueue {
+	if f.Queue == jobs.DefaultQueue {
 		q.and("+j.queue = ?", f.Queue)
 	} else if f.Queue != "" {
 		q.lookUp("j.queue = ? AND j.queue <> 'default'", f.Queue)
@@ -168,7 +169,7 @@ var errNotBackfilled = entropy.Errorf(entropy.CodeInvalid, "this query requires 
 // plan prepares a filter. It converts the filter's times to bounds of the ordinal.
 func (r *Reader) plan(ctx context.Context, c *conn, f *entropy.JobFilter) (p plan, err error) {
 	p = plan{f: f, base: filterQuery(f), backfilled: r.backfilled}
-	if f.Labels[entropy.LabelRetryOf] != "" { // an array has few retries, but finding a bound reads every hour since its submission
+	if f.Labels[jobs.LabelRetryOf] != "" { // an array has few retries, but finding a bound reads every hour since its submission
 		return p, nil
 	}
 	bound := func(to *int64, block string, by field, comparison string, t time.Time) {

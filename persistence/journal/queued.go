@@ -12,14 +12,15 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // QueuedJob holds the fields of a pending job that the scheduler's index needs.
 type QueuedJob struct {
 	ID            entropy.JobID
-	EligibleAt    time.Time       // UTC, to the millisecond
-	Priority      int             // the current priority
-	Demand        *entropy.Demand // excludes the handler; shared between similar jobs, so do not modify it
+	EligibleAt    time.Time    // UTC, to the millisecond
+	Priority      int          // the current priority
+	Demand        *jobs.Demand // excludes the handler; shared between similar jobs, so do not modify it
 	Handler       string
 	Queue         string
 	Tenant        string
@@ -107,7 +108,7 @@ func decodeQueued(word string) (q QueuedJob, err error) {
 		return q, fmt.Errorf("its row is damaged: %.200q", joined)
 	}
 	q = QueuedJob{Held: f[1] != "0", HasExclusions: f[2] == "1" || f[2] == "3", Retried: f[2] == "2" || f[2] == "3",
-		Queue: f[3], Tenant: f[4], Demand: new(entropy.Demand), Handler: strings.TrimSuffix(f[6], " ")}
+		Queue: f[3], Tenant: f[4], Demand: new(jobs.Demand), Handler: strings.TrimSuffix(f[6], " ")}
 	if q.Priority, err = strconv.Atoi(f[0]); err == nil && f[5] != " " {
 		err = json.Unmarshal([]byte(f[5]), q.Demand)
 	}
@@ -142,7 +143,7 @@ func (r *Reader) Waiting(ctx context.Context) (map[string]int, error) {
 			return nil
 		})
 		if left > 0 {
-			n[entropy.DefaultTenant] = int(left)
+			n[jobs.DefaultTenant] = int(left)
 		}
 		return err
 	})

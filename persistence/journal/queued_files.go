@@ -10,10 +10,11 @@ import (
 	"strconv"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // queuedWithNewFileRules returns the pending jobs whose inputs or artifact patterns need features that older workers
-// lack; see [entropy.Demand.NewFileRules]. It derives that flag from the specs. The demand column cannot hold it,
+// lack; see [jobs.Demand.NewFileRules]. It derives that flag from the specs. The demand column cannot hold it,
 // because replaying old events must reproduce the column's existing text.
 func (r *Reader) queuedWithNewFileRules(ctx context.Context) (map[entropy.JobID]bool, error) {
 	last, err := r.lastExamined(ctx)
@@ -48,8 +49,8 @@ const maxExamined = 10_000
 // worker does not support NewFileRules.
 func (r *Reader) lastExamined(ctx context.Context) (last int64, _ error) {
 	workers, err := r.Workers(ctx)
-	probe := (&entropy.Demand{NewFileRules: true}).Spec()
-	if err != nil || slices.ContainsFunc(workers, func(w *entropy.Worker) bool { return !w.Offers(&probe) }) {
+	probe := (&jobs.Demand{NewFileRules: true}).Spec()
+	if err != nil || slices.ContainsFunc(workers, func(w *jobs.Worker) bool { return !w.Offers(&probe) }) {
 		return math.MaxInt64, err
 	}
 	err = r.with(ctx, func(c *conn) (err error) {

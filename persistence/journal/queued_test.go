@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // A scan of several pages yields each row once and in order, and stops when the callback returns an error.
@@ -38,7 +40,7 @@ func TestScanInPieces(t *testing.T) {
 func TestQueuedJobsKeepTheirKinds(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{})
-	var changes []entropy.Change
+	var changes []core.Change
 	for i := range queueRows + 10 {
 		s := spec()
 		s.Priority = i % 3
@@ -62,7 +64,7 @@ func TestWaitingByTenant(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{})
 	want := map[string]int{}
-	for i, tenant := range []string{"a", "b", "b", entropy.DefaultTenant, "c", "b", "a"} {
+	for i, tenant := range []string{"a", "b", "b", jobs.DefaultTenant, "c", "b", "a"} {
 		if got, err := j.Waiting(bg); err != nil || !maps.Equal(got, want) {
 			t.Fatalf("%v, %v; want %v", got, err, want)
 		}
@@ -84,7 +86,7 @@ func TestUnmadeArrays(t *testing.T) {
 	if err != nil || len(arrays) != 1 || arrays[0].Unmade() != 19_000 {
 		t.Fatalf("%v, %v", arrays, err)
 	}
-	canceled, err1 := arrays[0].Rest.Decide(entropy.Cancel{}, epoch0)
+	canceled, err1 := arrays[0].Rest.Decide(jobs.Cancel{}, epoch0)
 	ch, err2 := arrays[0].ChangeRest(canceled, epoch0)
 	if err := errors.Join(err1, err2); err != nil {
 		t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// QueuedTraits holds the fields that, together with a job's [entropy.Demand], determine whether the job may run on a
+// QueuedTraits holds the fields that, together with a job's [jobs.Demand], determine whether the job may run on a
 // worker that is slow or quarantined as faulty.
 type QueuedTraits struct {
 	Name        string

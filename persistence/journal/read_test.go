@@ -14,6 +14,10 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 var bg = context.Background()
@@ -29,7 +33,7 @@ func TestListingsAgreeWithAPlainFilter(t *testing.T) {
 		s.Name = []string{"", "train", "eval"}[rng.IntN(3)]
 		s.Queue = []string{"", "default", "gpu"}[rng.IntN(3)]
 		s.Labels = map[string]string{"batch": name("%d", rng.IntN(3)), "odd": name("%d", i%2)}
-		steps := []entropy.Change{k.submit(t, s)}
+		steps := []core.Change{k.submit(t, s)}
 		if n := rng.IntN(5); n > 0 {
 			steps = append(steps, k.assign(t, "w1", uint64(i)))
 			if n > 1 {
@@ -164,10 +168,10 @@ func TestTheScansOfAStart(t *testing.T) {
 	plain, picky, running, waiting := newTracker("plain"), newTracker("picky"), newTracker("running"), newTracker("waiting")
 	must(t, j, plain.submit(t, entropy.JobSpec{Command: []string{"true"}}))
 	must(t, j, picky.submit(t, entropy.JobSpec{Handler: "train", Queue: "gpu", Tenant: "lab", Priority: -7, QueueTimeout: entropy.Duration(time.Hour),
-		Require: map[string]string{"gpu": "h100", "os": "linux"}, Resources: entropy.Resources{entropy.ResourceGPU: entropy.Unit / 2}}))
-	must(t, j, picky.change(t, entropy.Reprioritize{Priority: 5}))
+		Require: map[string]string{"gpu": "h100", "os": "linux"}, Resources: entropy.Resources{jobs.ResourceGPU: entropy.Unit / 2}}))
+	must(t, j, picky.change(t, jobs.Reprioritize{Priority: 5}))
 	must(t, j, picky.assign(t, "w1", 1))
-	must(t, j, picky.change(t, entropy.GiveBack{AssignmentID: picky.lease().AssignmentID, WorkerID: "w1", Cause: entropy.CauseRefused}))
+	must(t, j, picky.change(t, jobs.GiveBack{AssignmentID: picky.lease().AssignmentID, WorkerID: "w1", Cause: jobs.CauseRefused}))
 	must(t, j, running.submit(t, spec()), running.assign(t, "w1", 2), running.ack(t))
 	later := epoch0.Add(time.Hour)
 	must(t, j, waiting.submit(t, entropy.JobSpec{Command: []string{"true"}, NotBefore: &later}))
@@ -179,7 +183,7 @@ func TestTheScansOfAStart(t *testing.T) {
 	demand := picky.job.Spec.Demand()
 	demand.Handler = ""
 	want := []QueuedJob{
-		{ID: "plain", EligibleAt: *plain.job.EligibleAt, Queue: "default", Tenant: "default", Demand: new(entropy.Demand)},
+		{ID: "plain", EligibleAt: *plain.job.EligibleAt, Queue: "default", Tenant: "default", Demand: new(jobs.Demand)},
 		{ID: "picky", EligibleAt: *picky.job.EligibleAt, Priority: 5, Handler: "train", Queue: "gpu", Tenant: "lab", HasExclusions: true, Demand: &demand},
 	}
 	if a, b := asJSON(queued), asJSON(want); a != b {
@@ -266,7 +270,7 @@ func TestOperationsAreRemembered(t *testing.T) {
 	j := open(t, Config{})
 	k := newTracker("j")
 	ch := k.submit(t, spec())
-	ch.Operation = &entropy.OperationRecord{Principal: "admin:t1", ID: "op-1", Digest: "submit j", Entity: "job:j"}
+	ch.Operation = &core.OperationRecord{Principal: "admin:t1", ID: "op-1", Digest: "submit j", Entity: "job:j"}
 	must(t, j, ch)
 	got, err := j.Operation(bg, "admin:t1", "op-1")
 	if err != nil || got == nil || *got != *ch.Operation {
@@ -278,7 +282,7 @@ func TestOperationsAreRemembered(t *testing.T) {
 		}
 	}
 	// An operation that changed nothing is recorded too.
-	noop := entropy.Change{Entity: "job:j", Expected: 1, Operation: &entropy.OperationRecord{Principal: "admin:t1", ID: "op-2", Entity: "job:j"}}
+	noop := core.Change{Entity: "job:j", Expected: 1, Operation: &core.OperationRecord{Principal: "admin:t1", ID: "op-2", Entity: "job:j"}}
 	must(t, j, noop)
 	_, err = j.Append(bg, noop)
 	wantCode(t, err, entropy.CodeConflict)
@@ -316,13 +320,13 @@ func TestLivenessIsOverwrittenAndSurvives(t *testing.T) {
 func TestTokens(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{})
-	ch, err := entropy.NewToken(entropy.Token{ID: "t1", Role: entropy.RoleAdmin, Hash: "abc", CreatedAt: epoch0})
+	ch, err := auth.NewToken(auth.Token{ID: "t1", Role: core.RoleAdmin, Hash: "abc", CreatedAt: epoch0})
 	if err != nil {
 		t.Fatal(err)
 	}
 	must(t, j, ch)
 	tokens, err := j.Tokens(bg)
-	if err != nil || len(tokens) != 1 || tokens[0].ID != "t1" || tokens[0].Role != entropy.RoleAdmin {
+	if err != nil || len(tokens) != 1 || tokens[0].ID != "t1" || tokens[0].Role != core.RoleAdmin {
 		t.Errorf("tokens %v, %v", asJSON(tokens), err)
 	}
 	if r := verified(t, j); r.Tokens != 1 {
@@ -413,13 +417,13 @@ func TestDocuments(t *testing.T) {
 	entity, _ := policy.Entity()
 	_, err := j.Document(bg, entity)
 	wantCode(t, err, entropy.CodeNotFound)
-	var last entropy.Change
-	for _, next := range []entropy.Policy{{MaxRetrying: 7}, {Queues: map[string]entropy.QueuePolicy{"gpu": {Paused: true, Reason: "move"}}}} {
+	var last core.Change
+	for _, next := range []entropy.Policy{{MaxRetrying: 7}, {Queues: map[string]service.QueuePolicy{"gpu": {Paused: true, Reason: "move"}}}} {
 		e, after, err := policy.Change(next, "admin:t", entropy.Operation{}, epoch0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		last = entropy.Change{Entity: entity, Expected: policy.Version, Events: []entropy.Event{e}, Before: policy, State: after}
+		last = core.Change{Entity: entity, Expected: policy.Version, Events: []entropy.Event{e}, Before: policy, State: after}
 		must(t, j, last)
 		policy = after
 	}
@@ -427,8 +431,8 @@ func TestDocuments(t *testing.T) {
 	if err != nil || asJSON(got) != asJSON(policy) || policy.Version != 2 {
 		t.Errorf("read %s, want %s (%v)", asJSON(got), asJSON(policy), err)
 	}
-	var all []entropy.Document
-	if err := j.Documents(bg, entropy.KindPolicy, func(d entropy.Document) error { all = append(all, d); return nil }); err != nil || asJSON(all) != asJSON([]any{policy}) {
+	var all []core.Document
+	if err := j.Documents(bg, service.KindPolicy, func(d core.Document) error { all = append(all, d); return nil }); err != nil || asJSON(all) != asJSON([]any{policy}) {
 		t.Errorf("listed %s, %v", asJSON(all), err)
 	}
 	_, err = j.Append(bg, last)

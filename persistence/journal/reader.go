@@ -13,6 +13,10 @@ import (
 	"sync/atomic"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/persistence/sqlite3"
 )
 
@@ -208,36 +212,36 @@ func (r *Reader) snapshot(ctx context.Context, f func(*conn) error) error {
 }
 
 // Worker returns a worker, or CodeNotFound.
-func (r *Reader) Worker(ctx context.Context, id entropy.WorkerID) (w *entropy.Worker, err error) {
+func (r *Reader) Worker(ctx context.Context, id entropy.WorkerID) (w *jobs.Worker, err error) {
 	err = r.with(ctx, func(c *conn) error {
-		record, err := c.text(ctx, "SELECT record FROM doc WHERE kind=? AND id=?", entropy.KindWorker, string(id))
+		record, err := c.text(ctx, "SELECT record FROM doc WHERE kind=? AND id=?", core.KindWorker, string(id))
 		if err != nil {
 			return err
 		}
 		if record == "" {
 			return entropy.Errorf(entropy.CodeNotFound, "worker %s not found", id).WithHint("list the workers with: entropy workers")
 		}
-		w, err = entropy.DecodeWorker([]byte(record))
+		w, err = jobs.DecodeWorker([]byte(record))
 		return err
 	})
 	return w, err
 }
 
 // Workers returns every worker, ordered by name.
-func (r *Reader) Workers(ctx context.Context) ([]*entropy.Worker, error) {
-	return docs[entropy.Worker](ctx, r, entropy.KindWorker)
+func (r *Reader) Workers(ctx context.Context) ([]*jobs.Worker, error) {
+	return docs[jobs.Worker](ctx, r, core.KindWorker)
 }
 
 // Tokens returns every token, including revoked ones, ordered by ID.
-func (r *Reader) Tokens(ctx context.Context) ([]*entropy.Token, error) {
-	return docs[entropy.Token](ctx, r, entropy.KindToken)
+func (r *Reader) Tokens(ctx context.Context) ([]*auth.Token, error) {
+	return docs[auth.Token](ctx, r, core.KindToken)
 }
 
 // Documents calls f for every document of a kind, in ID order. It stops at f's first error and returns it.
-func (r *Reader) Documents(ctx context.Context, kind string, f func(entropy.Document) error) error {
+func (r *Reader) Documents(ctx context.Context, kind string, f func(core.Document) error) error {
 	return r.with(ctx, func(c *conn) error {
 		return c.each(ctx, "SELECT id, record FROM doc WHERE kind=? ORDER BY id", []driver.Value{kind}, func(row []driver.Value) error {
-			d := entropy.NewDocument(entropy.Entity(kind, str(row[0])))
+			d := service.NewDocument(core.Entity(kind, str(row[0])))
 			if d == nil {
 				return fmt.Errorf("unknown document kind %s", kind)
 			}
@@ -250,7 +254,7 @@ func (r *Reader) Documents(ctx context.Context, kind string, f func(entropy.Docu
 }
 
 // Document returns one document, or CodeNotFound.
-func (r *Reader) Document(ctx context.Context, entity string) (d entropy.Document, err error) {
+func (r *Reader) Document(ctx context.Context, entity string) (d core.Document, err error) {
 	kind, id := entropy.SplitEntity(entity)
 	err = r.with(ctx, func(c *conn) error {
 		record, err := c.text(ctx, "SELECT record FROM doc WHERE kind=? AND id=?", kind, id)
@@ -260,7 +264,7 @@ func (r *Reader) Document(ctx context.Context, entity string) (d entropy.Documen
 		if record == "" {
 			return entropy.Errorf(entropy.CodeNotFound, "%s %s not found", kind, id)
 		}
-		if d = entropy.NewDocument(entity); d == nil {
+		if d = service.NewDocument(entity); d == nil {
 			return fmt.Errorf("unknown document kind %s", kind)
 		}
 		return json.Unmarshal([]byte(record), d)
@@ -310,11 +314,11 @@ func (r *Reader) LastClaim(ctx context.Context, worker entropy.WorkerID) (Claim,
 }
 
 // Operation returns the record of an operation that was carried out, or nil.
-func (r *Reader) Operation(ctx context.Context, principal, id string) (op *entropy.OperationRecord, err error) {
+func (r *Reader) Operation(ctx context.Context, principal, id string) (op *core.OperationRecord, err error) {
 	err = r.with(ctx, func(c *conn) error {
 		row, err := c.one(ctx, "SELECT digest, entity FROM operation WHERE principal=? AND id=?", principal, id)
 		if row != nil {
-			op = &entropy.OperationRecord{Principal: principal, ID: id, Digest: str(row[0]), Entity: str(row[1])}
+			op = &core.OperationRecord{Principal: principal, ID: id, Digest: str(row[0]), Entity: str(row[1])}
 		}
 		return err
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // recent caches the latest committed events, so that readers that keep up with the journal need not read the file.
@@ -33,7 +34,7 @@ const (
 )
 
 // add caches the events of a committed batch.
-func (r *recent) add(changes []entropy.Change) {
+func (r *recent) add(changes []core.Change) {
 	n := 0
 	for i := range changes {
 		n += len(changes[i].Events)

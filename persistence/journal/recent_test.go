@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // proves P-2: the cache of recent events returns the same events as the file, from every position and for any page size.
@@ -50,7 +51,7 @@ func TestRecentIsBounded(t *testing.T) {
 			seq++
 			events[i] = entropy.Event{Seq: seq, Attrs: make([]byte, size)}
 		}
-		r.add([]entropy.Change{{Events: events}, {}})
+		r.add([]core.Change{{Events: events}, {}})
 	}
 	for range 3 * recentEvents / 100 {
 		add(100, 1)

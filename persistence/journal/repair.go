@@ -8,6 +8,8 @@ import (
 	"fmt"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Repaired summarizes the result of [Repair].
@@ -362,11 +364,11 @@ func (p *repair) store(e *rebuilt) error {
 	if err := p.w.exec("INSERT INTO doc(kind, id, version, record) VALUES (?,?,?,?)", kind, id, int64(e.version), record); err != nil {
 		return err
 	}
-	if a, ok := e.document.(*entropy.Array); ok {
+	if a, ok := e.document.(*jobs.Array); ok {
 		p.w.addNumber(a.Number, e.no)
 		return p.w.jobNumbers.flush()
 	}
-	if a, ok := e.document.(*entropy.Action); ok {
+	if a, ok := e.document.(*actions.Action); ok {
 		r := newActionRow(a)
 		return p.w.exec("INSERT INTO action(ordinal, id, state, command, tenant, target) VALUES (?,?,?,?,?,?)", e.no, r.id, r.state, r.command, r.tenant, r.target)
 	}

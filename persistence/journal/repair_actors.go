@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
@@ -87,10 +88,10 @@ func (p *repair) keepHistory(actor *rebuilt) (whole bool, _ error) {
 		if err != nil || raw == nil && salvaged { // a salvaged record does not reflect the later events
 			return false, err
 		}
-		if saved[version] = raw != nil; raw == nil || raw.Type != entropy.JobMessageReceived {
+		if saved[version] = raw != nil; raw == nil || raw.Type != jobs.JobMessageReceived {
 			continue
 		}
-		if e, err := entropy.DecodeJobEvent(*raw); err == nil && e.Attrs.Mail.Number > handled {
+		if e, err := jobs.DecodeJobEvent(*raw); err == nil && e.Attrs.Mail.Number > handled {
 			waiting, needed = waiting-1, append(needed, e.Attrs.Mail.Delayed)
 		}
 	}

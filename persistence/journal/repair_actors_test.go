@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
@@ -28,7 +27,7 @@ func TestRepairKeepsActorsEvents(t *testing.T) {
 			k := newTracker(id)
 			must(t, j, k.submit(t, s))
 			must(t, j, k.change(t, jobs.ResumeActor{State: []byte("100")}))
-			must(t, j, k.change(t, entropy.PutMail{Body: []byte("7")}))
+			must(t, j, k.change(t, jobs.PutMail{Body: []byte("7")}))
 		}
 		others(before, 20)
 		wantCode(t, j.Close(), "")
@@ -40,7 +39,7 @@ func TestRepairKeepsActorsEvents(t *testing.T) {
 		j = open(t, Config{Path: path + ".new", unsafe: true})
 		actor, err := j.Job(t.Context(), "intact")
 		wantCode(t, err, "")
-		must(t, j, (&tracker{job: actor, now: epoch0}).change(t, entropy.PutMail{Body: []byte("8")}))
+		must(t, j, (&tracker{job: actor, now: epoch0}).change(t, jobs.PutMail{Body: []byte("8")}))
 		events, err1 := j.JobEvents(t.Context(), "intact", 1, 5)
 		report, err2 := j.Verify(t.Context(), nil)
 		if err := errors.Join(err1, err2); err != nil || !report.OK() || len(events) != 5 || events[3].Seq >= events[4].Seq {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
@@ -123,7 +124,7 @@ func TestRepairAfterALateResult(t *testing.T) {
 		must(t, j, k.reattach(t, l))
 	}
 	must(t, j, k.lose(t))
-	must(t, j, k.change(t, entropy.Cancel{}))
+	must(t, j, k.change(t, jobs.Cancel{}))
 	if k.job.Version != recordEvery-1 {
 		t.Fatalf("the event after version %d will not write a record", k.job.Version)
 	}
@@ -134,8 +135,8 @@ func TestRepairAfterALateResult(t *testing.T) {
 	if r, err := j.Cut(t.Context(), Cut{Upto: j.Seq()}); err != nil || r.Seq < upto {
 		t.Fatalf("%+v, %v", r, err)
 	}
-	must(t, j, k.change(t, entropy.Complete{WorkerID: l.WorkerID, Completion: entropy.Completion{JobID: "a",
-		AssignmentID: l.AssignmentID, SpoolID: "spool-1", CompletionSeq: 1, Outcome: entropy.OutcomeSucceeded, ExitCode: new(0)}}))
+	must(t, j, k.change(t, jobs.Complete{WorkerID: l.WorkerID, Completion: jobs.Completion{JobID: "a",
+		AssignmentID: l.AssignmentID, SpoolID: "spool-1", CompletionSeq: 1, Outcome: jobs.OutcomeSucceeded, ExitCode: new(0)}}))
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}

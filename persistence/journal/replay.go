@@ -6,6 +6,9 @@ import (
 	"fmt"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // replay rebuilds one entity from its events.
@@ -94,7 +97,7 @@ func (p *replay) apply(v *verifier, row []driver.Value) error {
 
 // applyJob replays a job event. At the version of the stored record, it compares the state with that record.
 func (p *replay) applyJob(e entropy.Event) error {
-	d, err := entropy.DecodeJobEvent(e)
+	d, err := jobs.DecodeJobEvent(e)
 	if err != nil {
 		return err
 	}
@@ -134,24 +137,24 @@ func (v *verifier) compare() error {
 		if p.broken {
 			return nil
 		}
-		return v.compareDoc(p, entropy.KindWorker, asJSON(normalizeWorker(p.worker)))
+		return v.compareDoc(p, core.KindWorker, asJSON(normalizeWorker(p.worker)))
 	case p.token != nil:
 		v.Tokens++
 		if p.broken {
 			return nil
 		}
-		return v.compareDoc(p, entropy.KindToken, asJSON(p.token))
+		return v.compareDoc(p, core.KindToken, asJSON(p.token))
 	case p.document != nil:
 		v.Documents++
 		if p.broken {
 			return nil
 		}
-		if a, ok := p.document.(*entropy.Action); ok {
+		if a, ok := p.document.(*actions.Action); ok {
 			if err := v.compareAction(p, a); err != nil {
 				return err
 			}
 		}
-		if a, ok := p.document.(*entropy.Array); ok {
+		if a, ok := p.document.(*jobs.Array); ok {
 			if err := cmp.Or(v.compareNumber(p, a.Number), v.compareArray(p, a)); err != nil {
 				return err
 			}

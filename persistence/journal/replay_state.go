@@ -7,14 +7,18 @@ import (
 	"strconv"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // replayState is an entity rebuilt from its events. One of its fields is set.
 type replayState struct {
 	job      *entropy.Job
-	worker   *entropy.Worker
-	token    *entropy.Token
-	document entropy.Document
+	worker   *jobs.Worker
+	token    *auth.Token
+	document core.Document
 }
 
 // newReplayState returns an entity's state before its first event. For an unknown kind, no field is set.
@@ -22,25 +26,25 @@ func newReplayState(name string) replayState {
 	switch kind, id := entropy.SplitEntity(name); kind {
 	case entropy.KindJob:
 		return replayState{job: &entropy.Job{ID: entropy.JobID(id)}}
-	case entropy.KindWorker:
-		return replayState{worker: &entropy.Worker{ID: entropy.WorkerID(id)}}
-	case entropy.KindToken:
-		return replayState{token: new(entropy.Token)}
+	case core.KindWorker:
+		return replayState{worker: &jobs.Worker{ID: entropy.WorkerID(id)}}
+	case core.KindToken:
+		return replayState{token: new(auth.Token)}
 	}
-	return replayState{document: entropy.NewDocument(name)}
+	return replayState{document: service.NewDocument(name)}
 }
 
 // apply applies one event to the state.
 func (l *replayState) apply(e entropy.Event) error {
 	switch {
 	case l.job != nil:
-		d, err := entropy.DecodeJobEvent(e)
+		d, err := jobs.DecodeJobEvent(e)
 		if err != nil {
 			return err
 		}
 		return l.job.Apply(d)
 	case l.worker != nil:
-		d, err := entropy.DecodeWorkerEvent(e)
+		d, err := jobs.DecodeWorkerEvent(e)
 		if err != nil {
 			return err
 		}
@@ -71,9 +75,9 @@ func (l *replayState) record() (string, error) {
 func (l *replayState) begin(record, spec string) (err error) {
 	switch {
 	case l.job != nil:
-		l.job, err = entropy.DecodeJob([]byte(record), []byte(spec))
+		l.job, err = jobs.DecodeJob([]byte(record), []byte(spec))
 	case l.worker != nil:
-		l.worker, err = entropy.DecodeWorker([]byte(record))
+		l.worker, err = jobs.DecodeWorker([]byte(record))
 	case l.token != nil:
 		err = json.Unmarshal([]byte(record), l.token)
 	case l.document != nil:

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Report is the result of [VerifyFile] or [Reader.Verify]. It can be marshaled as JSON.
@@ -111,15 +112,15 @@ func (f *JobFinding) count(typ string, late bool) {
 	switch typ {
 	case entropy.JobAssigned:
 		f.Assigned++
-	case entropy.JobStarted:
+	case jobs.JobStarted:
 		f.Started++
 	case entropy.JobLost:
 		f.Lost++
-	case entropy.JobAttemptFailed, entropy.JobLateFailure:
+	case jobs.JobAttemptFailed, jobs.JobLateFailure:
 		f.Failed++
 	case entropy.JobReleased:
 		f.Released++
-	case entropy.JobReattached:
+	case jobs.JobReattached:
 		f.Reattached++
 	case entropy.JobEvidence:
 		f.Evidence++

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // arrayOf is a SQL expression for the ID of the array that the job j would be a member of: its own ID without the index.
@@ -140,12 +141,12 @@ func (r *Reader) EachRetried(ctx context.Context, since time.Time, after int64, 
 
 // EachRate calls f with job counts for each interval of the given width in [from, to). It may report an interval
 // several times.
-func (r *Reader) EachRate(ctx context.Context, from, to time.Time, width time.Duration, f func(at time.Time, n entropy.Rates)) error {
+func (r *Reader) EachRate(ctx context.Context, from, to time.Time, width time.Duration, f func(at time.Time, n jobs.Rates)) error {
 	const counts = `SELECT min(created_ms), count(*), 0, 0 FROM job WHERE ordinal > ` + createdBefore + ` AND created_ms >= ?1 AND created_ms < ?2 GROUP BY created_ms / ?3
 		UNION ALL SELECT min(finished_ms), 0, sum(state = 'succeeded'), sum(state = 'failed') FROM job WHERE finished_ms >= ?1 AND finished_ms < ?2 GROUP BY finished_ms / ?3`
 	err := r.with(ctx, func(c *conn) error {
 		return c.each(ctx, counts, []driver.Value{from.UnixMilli(), to.UnixMilli(), width.Milliseconds()}, func(row []driver.Value) error {
-			f(time.UnixMilli(num(row[0])), entropy.Rates{Submitted: num(row[1]), Succeeded: num(row[2]), Failed: num(row[3])})
+			f(time.UnixMilli(num(row[0])), jobs.Rates{Submitted: num(row[1]), Succeeded: num(row[2]), Failed: num(row[3])})
 			return nil
 		})
 	})
@@ -158,7 +159,7 @@ func (r *Reader) EachRate(ctx context.Context, from, to time.Time, width time.Du
 	return r.eachJob(ctx, lost, func(j *entropy.Job) error {
 		for i := range j.Attempts {
 			if a := &j.Attempts[i]; a.End == entropy.EndLost && a.EndedAt != nil && !a.EndedAt.Before(from) && a.EndedAt.Before(to) {
-				f(*a.EndedAt, entropy.Rates{Lost: 1})
+				f(*a.EndedAt, jobs.Rates{Lost: 1})
 			}
 		}
 		return nil

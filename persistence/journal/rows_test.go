@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves O-2: Rows skips arrays that do not match the tenant or state filter, without reading their members.
@@ -17,7 +19,7 @@ func TestRowsSkipArrays(t *testing.T) {
 		changes, members := layOut(t, entropy.JobID(tenant), 3, s)
 		must(t, j, changes...)
 		if tenant == "busy" {
-			must(t, j, members[0].assign(t, "w1", 1), members[0].ack(t), members[2].change(t, entropy.Cancel{}))
+			must(t, j, members[0].assign(t, "w1", 1), members[0].ack(t), members[2].change(t, jobs.Cancel{}))
 		}
 	}
 	for _, c := range []struct {
@@ -49,8 +51,8 @@ func TestFailuresReadTheShorterIndex(t *testing.T) {
 	j, s := open(t, Config{}), spec()
 	s.After = []entropy.Dependency{{Job: "up"}}
 	since := epoch0.Add(time.Hour)
-	end := func(prefix string, n int, at time.Time, cmd entropy.JobCommand) {
-		var changes []entropy.Change
+	end := func(prefix string, n int, at time.Time, cmd jobs.JobCommand) {
+		var changes []core.Change
 		for i := range n {
 			k, first := newTracker(name("%s-%d", prefix, i)), submitCmd(s)
 			k.now, first.Blocked = at, true
@@ -68,10 +70,10 @@ func TestFailuresReadTheShorterIndex(t *testing.T) {
 			t.Errorf("by %s: %+v, %v", want, got, err)
 		}
 	}
-	end("old", 20, epoch0, entropy.Settle{Broken: "up failed"})
-	end("new", 20, since, entropy.Settle{Broken: "up failed"})
+	end("old", 20, epoch0, jobs.Settle{Broken: "up failed"})
+	end("new", 20, since, jobs.Settle{Broken: "up failed"})
 	check("job_finished")
-	end("canceled", 30, since, entropy.Cancel{})
+	end("canceled", 30, since, jobs.Cancel{})
 	check("job_state")
 
 	// The retry of a pruned job does not hide the failure of a later job that reuses its ID.

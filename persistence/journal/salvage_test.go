@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -33,13 +34,13 @@ func lived(t *testing.T) (path string, jobs []*tracker) {
 
 // checkSalvage repairs a journal and checks its jobs. Waiting jobs must be able to continue, and the result must pass
 // verification.
-func checkSalvage(t *testing.T, path string, jobs []*tracker) *Journal {
+func checkSalvage(t *testing.T, path string, trackers []*tracker) *Journal {
 	t.Helper()
 	if r, err := Repair(t.Context(), path, path+".new"); err != nil {
 		t.Fatalf("%+v, %v", r, err)
 	}
 	j := open(t, Config{Path: path + ".new", unsafe: true})
-	for _, k := range jobs {
+	for _, k := range trackers {
 		got, err := j.Job(t.Context(), k.job.ID)
 		switch {
 		case err != nil:
@@ -50,7 +51,7 @@ func checkSalvage(t *testing.T, path string, jobs []*tracker) *Journal {
 			t.Errorf("the job is %s, and was %s", asJSON(got), asJSON(k.job))
 		}
 		if !got.State.Terminal() {
-			must(t, j, (&tracker{job: got, now: k.now}).change(t, entropy.Cancel{}))
+			must(t, j, (&tracker{job: got, now: k.now}).change(t, jobs.Cancel{}))
 		}
 	}
 	if v, err := j.Verify(t.Context(), nil); err != nil || !v.OK() {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 const (
@@ -22,7 +23,7 @@ const (
 // searchText returns the parts of a spec that [entropy.JobFilter.Search] covers, in lower case. It never includes
 // environment variables, secrets or the payload.
 func searchText(s *entropy.JobSpec) string {
-	parts := append(make([]string, 0, 16), s.Name, s.Handler, s.Image, cmp.Or(s.Queue, entropy.DefaultQueue), cmp.Or(s.Tenant, entropy.DefaultTenant))
+	parts := append(make([]string, 0, 16), s.Name, s.Handler, s.Image, cmp.Or(s.Queue, jobs.DefaultQueue), cmp.Or(s.Tenant, jobs.DefaultTenant))
 	parts = append(parts, s.Command...)
 	for _, d := range s.After {
 		parts = append(parts, string(d.Job))
@@ -50,7 +51,7 @@ func searchColumn(s *entropy.JobSpec) driver.Value {
 
 // searchTextOfJSON implements the SQL function search_text. It needs the job's record, which has any edits.
 func searchTextOfJSON(spec, record string) (string, error) {
-	j, err := entropy.DecodeJob([]byte(record), emptyEnv([]byte(spec)))
+	j, err := jobs.DecodeJob([]byte(record), emptyEnv([]byte(spec)))
 	if err != nil {
 		return "", err
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // proves O-2: a paged search matches words in the fields that a user would expect, and in no others.
@@ -23,7 +24,7 @@ func TestSearch(t *testing.T) {
 			s.Name, s.After = "export", []entropy.Dependency{{Job: "job-7"}}
 		}
 		k := newTracker(fmt.Sprint("job-", i))
-		changes := []entropy.Change{k.submit(t, s)}
+		changes := []core.Change{k.submit(t, s)}
 		if _, err := j.Append(ctx, changes...); err != nil {
 			t.Fatal(err)
 		}
@@ -79,7 +80,7 @@ func BenchmarkMillion(b *testing.B) {
 	j, ctx := open(b, Config{}), context.Background()
 	const jobs, batch = 1_000_000, 1000
 	for n := 0; n < jobs; n += batch {
-		changes := make([]entropy.Change, batch)
+		changes := make([]core.Change, batch)
 		for i := range changes {
 			s := entropy.JobSpec{Name: fmt.Sprintf("sweep-%d", (n+i)%50), Command: []string{"python3", "train.py", "--fold", fmt.Sprint(n + i)}, Tenant: "vision"}
 			changes[i] = newTracker(fmt.Sprint("job-", n+i)).submit(b, s)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/persistence/journal/internal/delta"
 )
 
@@ -40,7 +41,7 @@ func newSharedSpec(array, spec string) *sharedSpec {
 }
 
 // sharedSpecOf returns the spec that an array's members share, or nil if they share none.
-func sharedSpecOf(a *entropy.Array) *sharedSpec {
+func sharedSpecOf(a *jobs.Array) *sharedSpec {
 	spec, err := (&entropy.Job{Spec: a.Spec}).EncodeSpec()
 	if err != nil || len(spec) < minShared { // encoding the array reports the error
 		return nil
@@ -71,7 +72,7 @@ func arrayOfMember(j *entropy.Job) string {
 func (r *request) shareSpecs() {
 	specs := map[string]*sharedSpec{}
 	for i := range r.entries {
-		if a, ok := r.entries[i].change.State.(*entropy.Array); ok {
+		if a, ok := r.entries[i].change.State.(*jobs.Array); ok {
 			specs[string(a.ID)] = sharedSpecOf(a)
 		}
 	}
@@ -173,7 +174,7 @@ func (p *repair) copySharedSpecs() error {
 		return err
 	}
 	err = p.old.each(p.ctx, "SELECT record FROM doc WHERE kind = 'array'", nil, func(row []driver.Value) error {
-		if a := new(entropy.Array); json.Unmarshal([]byte(str(row[0])), a) == nil {
+		if a := new(jobs.Array); json.Unmarshal([]byte(str(row[0])), a) == nil {
 			if s := sharedSpecOf(a); s != nil {
 				return p.w.storeSharedSpec(s)
 			}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -56,7 +57,7 @@ func wantMembers(t *testing.T, j *Journal, members []*tracker, shared int64) {
 // and shared spec) only once.
 func TestArrayStoresItsSpecOnce(t *testing.T) {
 	t.Parallel()
-	n := testenv.Count(500, entropy.MaxArray)
+	n := testenv.Count(500, jobs.MaxArray)
 	room := func(s entropy.JobSpec, n int) float64 {
 		j := open(t, Config{unsafe: true})
 		changes, _ := layOut(t, entropy.JobID(entropy.NewID()), n, s)
@@ -65,7 +66,7 @@ func TestArrayStoresItsSpecOnce(t *testing.T) {
 	}
 	scaled := func(s entropy.JobSpec) float64 {
 		fixed := room(s, 1)
-		return fixed + (room(s, n)-fixed)*entropy.MaxArray/float64(n)
+		return fixed + (room(s, n)-fixed)*jobs.MaxArray/float64(n)
 	}
 	with, without := scaled(loginSpec()), scaled(entropy.JobSpec{Command: loginSpec().Command})
 	if t.Logf("%.0f bytes with variables, %.0f without", with, without); with > 1.2*without {
@@ -101,7 +102,7 @@ func TestSharedSpecLifetime(t *testing.T) {
 			t.Errorf("the input is named %d times: %v", named, err)
 		}
 		for _, m := range members {
-			must(t, j, m.change(t, entropy.Cancel{}))
+			must(t, j, m.change(t, jobs.Cancel{}))
 		}
 		c := cutOfAll(t, j)
 		c.mostAtOnce = 5

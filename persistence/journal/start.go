@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // start is a row of the start table, which records each start of a control plane.
@@ -41,7 +42,7 @@ func Promote(ctx context.Context, path string) (pos entropy.Position, err error)
 }
 
 // PromoteAbove is like [Promote], but also supersedes a copy that has reached the given epoch: the journal's new
-// [entropy.Generation] is higher than that epoch's. It does not migrate the journal, so the release that wrote the file
+// [core.Generation] is higher than that epoch's. It does not migrate the journal, so the release that wrote the file
 // can still open it.
 func PromoteAbove(ctx context.Context, path string, epoch uint64) (pos entropy.Position, err error) {
 	return promoteFile(ctx, path, epoch, true)
@@ -58,7 +59,7 @@ func promoteFile(ctx context.Context, path string, epoch uint64, lossy bool) (po
 	if err != nil {
 		return pos, err
 	}
-	pos.Epoch = entropy.NextGeneration(max(epoch, r.Epoch()))
+	pos.Epoch = core.NextGeneration(max(epoch, r.Epoch()))
 	if err := r.Close(); err != nil {
 		return pos, err
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // proves H-4, H-8: two diverging copies of a journal share only the positions from before the copy. A promoted copy has
@@ -61,7 +62,7 @@ func TestCopiesShareNoPosition(t *testing.T) {
 	}
 	promoted := run(two, "k")
 	for range 5 {
-		if last := run(one); entropy.Generation(last.Epoch) >= entropy.Generation(promoted.Epoch) {
+		if last := run(one); core.Generation(last.Epoch) >= core.Generation(promoted.Epoch) {
 			t.Fatalf("the other copy is at %s, the promoted one at %s", last, promoted)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/internal/storagerows"
 )
 
@@ -28,7 +29,7 @@ func (w *writer) notePruned(entity string) error {
 		return nil
 	}
 	kind, _ := entropy.SplitEntity(entity)
-	if kind != entropy.KindJob && kind != entropy.KindAction {
+	if kind != entropy.KindJob && kind != actions.KindAction {
 		return nil
 	}
 	return w.exec("INSERT INTO storage_change(tenant, entity) SELECT tenant, ?1 FROM "+kind+

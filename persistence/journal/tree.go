@@ -5,6 +5,7 @@ import (
 	"database/sql/driver"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // treeLinks returns the links of a job to its parent and its ancestors.
@@ -35,6 +36,6 @@ func (r *Reader) JobEvents(ctx context.Context, id entropy.JobID, first, last ui
 	const where = "WHERE v.entity = (SELECT no FROM entity WHERE name = ?1) AND v.version BETWEEN ?2 AND ?3"
 	const sql = "SELECT " + eventColumns + eventTables + where + " UNION ALL SELECT " + eventColumns + keptTables + where + " ORDER BY 3"
 	var page entropy.EventPage
-	err := r.readEvents(ctx, sql, []driver.Value{entropy.Entity(entropy.KindJob, string(id)), int64(first), int64(last)}, &page)
+	err := r.readEvents(ctx, sql, []driver.Value{core.Entity(entropy.KindJob, string(id)), int64(first), int64(last)}, &page)
 	return page.Events, err
 }

@@ -7,22 +7,23 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/outboxkey"
 	"github.com/entropy-fabric/entropy/internal/format/turnlog"
 )
 
 // turnEvent returns the change for one event of a named actor.
-func (k *tracker) turnEvent(t *testing.T, typ string, attrs turnlog.Attrs) entropy.Change {
+func (k *tracker) turnEvent(t *testing.T, typ string, attrs turnlog.Attrs) core.Change {
 	t.Helper()
-	e, before := entropy.JobEvent{Type: typ, TS: k.now, Attrs: entropy.JobAttrs{Mail: &entropy.MailAttrs{Turn: &attrs}}}, k.job
-	next, applied := before.Next([]entropy.JobEvent{e})
+	e, before := jobs.JobEvent{Type: typ, TS: k.now, Attrs: entropy.JobAttrs{Mail: &jobs.MailAttrs{Turn: &attrs}}}, k.job
+	next, applied := before.Next([]jobs.JobEvent{e})
 	envelope, encoded := e.Envelope()
 	if err := errors.Join(applied, encoded); err != nil {
 		t.Fatal(err)
 	}
 	k.job = next
-	return entropy.Change{Entity: "job:" + string(next.ID), Expected: before.Version, Before: before, State: next, Events: []entropy.Event{envelope}}
+	return core.Change{Entity: "job:" + string(next.ID), Expected: before.Version, Before: before, State: next, Events: []entropy.Event{envelope}}
 }
 
 // A restart finds an ended actor, and a prune keeps it with its keys and its children's inputs, until its outbox is empty.
@@ -34,7 +35,7 @@ func TestOutboxOutlivesItsJob(t *testing.T) {
 	must(t, j, k.submit(t, s))
 	must(t, j, k.turnEvent(t, jobs.JobTurnsCommitted, turnlog.Attrs{Commit: &turnlog.Commit{
 		Effects: []turnlog.Effect{{ID: entry, Start: "child", Payload: []byte(`{"sha256":"` + input + `"}`)}}}}))
-	end := must(t, j, k.change(t, entropy.Cancel{}), entropy.Change{Entity: "job:b", Operation: &key})
+	end := must(t, j, k.change(t, jobs.Cancel{}), core.Change{Entity: "job:b", Operation: &key})
 	if _, err := j.Cut(ctx, Cut{Upto: end.Seq}); err != nil {
 		t.Fatal(err)
 	}
@@ -57,9 +58,9 @@ func TestOutboxOutlivesItsJob(t *testing.T) {
 
 func TestForgetMessageKeysInPages(t *testing.T) {
 	j, later := open(t, Config{}), time.Now().AddDate(1, 0, 0)
-	changes := []entropy.Change{{Entity: "job:a", Operation: &entropy.OperationRecord{Principal: "admin", ID: "cancel", Digest: "-"}}}
+	changes := []core.Change{{Entity: "job:a", Operation: &core.OperationRecord{Principal: "admin", ID: "cancel", Digest: "-"}}}
 	for i := range stepEvents + 1 {
-		changes = append(changes, entropy.Change{Entity: "job:a", Operation: new(outboxkey.New("pruned", turnlog.EffectID{Index: i}, later))})
+		changes = append(changes, core.Change{Entity: "job:a", Operation: new(outboxkey.New("pruned", turnlog.EffectID{Index: i}, later))})
 	}
 	must(t, j, changes...)
 	keys, err1 := j.ForgetMessageKeys(t.Context(), later)

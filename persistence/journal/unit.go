@@ -7,12 +7,12 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // StoredArray is an array with its entity number and those of its members.
 type StoredArray struct {
-	*entropy.Array
+	*jobs.Array
 	No      int64
 	Members []int64
 }
@@ -23,7 +23,7 @@ func (r *Reader) EachArray(ctx context.Context, f func(StoredArray)) error {
 		const sql = `SELECT e.no, d.record, (SELECT json_group_array(ordinal) FROM job_link WHERE kind = 'array' AND target = d.id AND ordinal > e.no)
 			FROM doc d JOIN entity e ON e.name = 'array:' || d.id WHERE d.kind = 'array'`
 		return c.each(ctx, sql, nil, func(row []driver.Value) error {
-			a := StoredArray{Array: new(entropy.Array), No: num(row[0])}
+			a := StoredArray{Array: new(jobs.Array), No: num(row[0])}
 			if err := json.Unmarshal([]byte(str(row[1])), a.Array); err != nil {
 				return err
 			}

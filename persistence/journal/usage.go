@@ -6,17 +6,17 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/analysis/accounting"
 )
 
 // Usage returns the resource use of a period: the stored hourly totals, which outlive pruned jobs, and the time of the
 // attempts that are still running.
-func (j *Journal) Usage(ctx context.Context, q entropy.UsageQuery) (entropy.UsageReport, error) {
+func (j *Journal) Usage(ctx context.Context, q service.UsageQuery) (service.UsageReport, error) {
 	now := j.cfg.Now()
 	report, err := accounting.NewReport(q, now)
 	if err != nil {
-		return entropy.UsageReport{}, err
+		return service.UsageReport{}, err
 	}
 	// NewReport has validated By. The report ignores the columns by which it does not group.
 	sums := "SELECT hour, principal, tenant, queue, worker, sum(" + strings.Join(accounting.Columns[:], "), sum(") + ") FROM usage " +

@@ -7,13 +7,16 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 func TestUsageEqualsTheEventsAfterCutsAndRepair(t *testing.T) {
 	t.Parallel()
 	path, now := filepath.Join(t.TempDir(), "journal.db"), func() time.Time { return epoch0.Add(20 * 24 * time.Hour) }
 	j, claim := open(t, Config{Path: path, Now: now, unsafe: true}), uint64(0)
-	for i, failures := range []int{0, 2, 2 * entropy.MaxAttemptsKept, 1, 40} {
+	for i, failures := range []int{0, 2, 2 * jobs.MaxAttemptsKept, 1, 40} {
 		k, s := newTracker(name("job-%d", i)), spec()
 		s.Retry.MaxAttempts = 100
 		must(t, j, k.submit(t, s))
@@ -22,8 +25,8 @@ func TestUsageEqualsTheEventsAfterCutsAndRepair(t *testing.T) {
 			must(t, j, k.assign(t, "w", claim))
 			must(t, j, k.ack(t))
 			if k.now = k.now.Add(time.Duration(n+17) * time.Minute); n < failures {
-				must(t, j, k.change(t, entropy.Complete{WorkerID: "w", Completion: entropy.Completion{JobID: k.job.ID,
-					AssignmentID: k.lease().AssignmentID, Outcome: entropy.OutcomeFailed, Reason: entropy.ReasonExit}}))
+				must(t, j, k.change(t, jobs.Complete{WorkerID: "w", Completion: jobs.Completion{JobID: k.job.ID,
+					AssignmentID: k.lease().AssignmentID, Outcome: jobs.OutcomeFailed, Reason: entropy.ReasonExit}}))
 				must(t, j, k.requeue(t))
 			}
 		}
@@ -32,14 +35,14 @@ func TestUsageEqualsTheEventsAfterCutsAndRepair(t *testing.T) {
 	for i := range tailBatches + 2 { // the newest batches are never cut
 		must(t, j, newTracker(name("waiting-%d", i)).submit(t, spec()))
 	}
-	var want entropy.UsageRow
+	var want service.UsageRow
 	var last time.Time
 	for _, e := range allEvents(t, j, 1000) {
 		switch hours := e.TS.Sub(last).Hours(); e.Type {
 		case entropy.JobSubmitted:
-		case entropy.JobStarted:
+		case jobs.JobStarted:
 			want.Attempts, want.WaitHours = want.Attempts+1, want.WaitHours+hours
-		case entropy.JobAttemptFailed:
+		case jobs.JobAttemptFailed:
 			want.CPUHours, want.CPULostHours = want.CPUHours+hours, want.CPULostHours+hours
 		case entropy.JobSucceeded:
 			want.CPUHours += hours
@@ -49,12 +52,12 @@ func TestUsageEqualsTheEventsAfterCutsAndRepair(t *testing.T) {
 		last = e.TS
 	}
 	check := func(j *Journal, when string) {
-		r, err := j.Usage(t.Context(), entropy.UsageQuery{Tenant: entropy.DefaultTenant})
+		r, err := j.Usage(t.Context(), service.UsageQuery{Tenant: jobs.DefaultTenant})
 		got := r.Total
 		if off := math.Abs(got.CPUHours-want.CPUHours) + math.Abs(got.CPULostHours-want.CPULostHours) + math.Abs(got.WaitHours-want.WaitHours); err != nil || got.Attempts != want.Attempts || off > 1e-8 {
 			t.Errorf("%s: %+v, want %+v: %v", when, got, want, err)
 		}
-		if r, err := j.Usage(t.Context(), entropy.UsageQuery{Tenant: "o'ther"}); err != nil || len(r.Rows) > 0 {
+		if r, err := j.Usage(t.Context(), service.UsageQuery{Tenant: "o'ther"}); err != nil || len(r.Rows) > 0 {
 			t.Errorf("%s: another tenant has %+v: %v", when, r.Rows, err)
 		}
 	}
@@ -85,15 +88,15 @@ func TestUsageOfAnAttemptThatOutlivesItsJob(t *testing.T) {
 	must(t, j, k.ack(t))
 	id, started := k.lease().AssignmentID, k.now
 	k.now = k.now.Add(time.Minute)
-	must(t, j, k.change(t, entropy.EndLease{AssignmentID: id, Cause: entropy.CauseWorkerLost, Silence: time.Second}))
-	must(t, j, k.change(t, entropy.Cancel{}))
+	must(t, j, k.change(t, jobs.EndLease{AssignmentID: id, Cause: jobs.CauseWorkerLost, Silence: time.Second}))
+	must(t, j, k.change(t, jobs.Cancel{}))
 	k.now = started.Add(10 * time.Hour)
-	must(t, j, k.change(t, entropy.Complete{WorkerID: "w", Completion: entropy.Completion{JobID: k.job.ID, AssignmentID: id,
-		Outcome: entropy.OutcomeStopped, Usage: &entropy.Usage{Wall: entropy.Duration(10 * time.Hour)}}}))
+	must(t, j, k.change(t, jobs.Complete{WorkerID: "w", Completion: jobs.Completion{JobID: k.job.ID, AssignmentID: id,
+		Outcome: jobs.OutcomeStopped, Usage: &jobs.Usage{Wall: entropy.Duration(10 * time.Hour)}}}))
 	cut := started.Add(5 * time.Hour)
-	before, err := j.Usage(t.Context(), entropy.UsageQuery{Until: cut})
+	before, err := j.Usage(t.Context(), service.UsageQuery{Until: cut})
 	wantCode(t, err, "")
-	after, err := j.Usage(t.Context(), entropy.UsageQuery{Since: cut})
+	after, err := j.Usage(t.Context(), service.UsageQuery{Since: cut})
 	if sum := before.Total.CPUHours + after.Total.CPUHours; err != nil || math.Abs(sum-10) > 1e-6 {
 		t.Errorf("two periods have %g of its 10 hours: %v", sum, err)
 	}
@@ -104,10 +107,10 @@ func BenchmarkUsage(b *testing.B) {
 	const jobs, batch = 100_000, 500
 	j := open(b, Config{Now: func() time.Time { return epoch0.Add(24 * time.Hour) }, unsafe: true})
 	for first := 0; first < jobs; first += batch {
-		var steps [4][]entropy.Change
+		var steps [4][]core.Change
 		for i := first; i < first+batch; i++ {
 			k := newTracker(name("job-%d", i))
-			for step, c := range []entropy.Change{k.submit(b, spec()), k.assign(b, "w", uint64(i+1)), k.ack(b), k.succeed(b)} {
+			for step, c := range []core.Change{k.submit(b, spec()), k.assign(b, "w", uint64(i+1)), k.ack(b), k.succeed(b)} {
 				steps[step] = append(steps[step], c)
 			}
 		}
@@ -116,7 +119,7 @@ func BenchmarkUsage(b *testing.B) {
 		}
 	}
 	for b.Loop() {
-		if r, err := j.Usage(b.Context(), entropy.UsageQuery{}); err != nil || r.Total.Attempts != jobs {
+		if r, err := j.Usage(b.Context(), service.UsageQuery{}); err != nil || r.Total.Attempts != jobs {
 			b.Fatalf("%+v: %v", r.Total, err)
 		}
 	}
@@ -136,7 +139,7 @@ func TestRepairKeepsReadableUsage(t *testing.T) {
 	if r, err := Repair(bg, j.path, cfg.Path); err != nil || r.Lost == 0 {
 		t.Fatalf("%+v: %v", r, err)
 	}
-	report, err := open(t, cfg).Usage(bg, entropy.UsageQuery{By: "worker"})
+	report, err := open(t, cfg).Usage(bg, service.UsageQuery{By: "worker"})
 	noError(t, err)
 	got := map[string]int{}
 	for _, row := range report.Rows {

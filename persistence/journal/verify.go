@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // VerifyFile runs [Reader.Verify] on the journal at path. It only reads, so a control plane may be running. Damage
@@ -408,7 +409,7 @@ func (v *verifier) leftovers() error {
 			return err
 		}
 		if a, b := asJSON(got), asJSON(want); a != b {
-			v.problem(0, entropy.Entity(entropy.KindWorker, string(id)), "its claim is stored as %s, a replay gives %s", a, b)
+			v.problem(0, core.Entity(core.KindWorker, string(id)), "its claim is stored as %s, a replay gives %s", a, b)
 		}
 	}
 	return nil

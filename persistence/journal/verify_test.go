@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 )
 
@@ -28,7 +29,7 @@ func example(t *testing.T) (path string) {
 	must(t, j, a.lose(t))
 	must(t, j, a.requeue(t))
 	for a.job.Version < recordEvery-3 { // add events until the job gets a record (snapshot)
-		must(t, j, a.change(t, entropy.Reprioritize{Priority: int(a.job.Version)}))
+		must(t, j, a.change(t, jobs.Reprioritize{Priority: int(a.job.Version)}))
 	}
 	must(t, j, a.assign(t, "w1", 2))
 	must(t, j, a.ack(t))
@@ -232,8 +233,8 @@ func TestStats(t *testing.T) {
 func TestEmptyAndAbsentAreStoredAlike(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{})
-	w := &entropy.Worker{ID: "w"}
-	events, _, err := w.Register(entropy.Registration{Nonce: "n", KeyHash: "k", BootID: "b", SpoolID: "s", Slots: 1,
+	w := &jobs.Worker{ID: "w"}
+	events, _, err := w.Register(jobs.Registration{Nonce: "n", KeyHash: "k", BootID: "b", SpoolID: "s", Slots: 1,
 		Labels: map[string]string{}, Resources: entropy.Resources{}, Handlers: []string{}}, epoch0)
 	if err != nil {
 		t.Fatal(err)

@@ -7,37 +7,39 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // Analytics is the query interface of a ledger. Implementations that hold the same events return the same numbers
 // to within 1e-6, which ledgertest verifies. Counts are updated as events arrive, so queries do not rescan events.
 type Analytics interface {
 	// Events returns events in row order, oldest first.
-	Events(ctx context.Context, f entropy.LedgerFilter) (entropy.LedgerPage, error)
+	Events(ctx context.Context, f entropy.LedgerFilter) (analysis.LedgerPage, error)
 	// Steps returns the statistics of steps, ordered by entity and step.
 	Steps(ctx context.Context, f StepFilter) ([]Step, error)
 	// Transitions returns how often each step followed another within a case (a sequence of related events), ordered
 	// by entity, earlier step and later step.
 	Transitions(ctx context.Context, f StepFilter) ([]Transition, error)
 	// ActionStates returns the current state of actions, ordered by request time and ID.
-	ActionStates(ctx context.Context, f entropy.ActionStatsFilter) ([]ActionState, error)
+	ActionStates(ctx context.Context, f analysis.ActionStatsFilter) ([]ActionState, error)
 	// ActionStats returns statistics on the outcomes of actions, grouped by command and tenant.
-	ActionStats(ctx context.Context, f entropy.ActionStatsFilter) ([]entropy.ActionStats, error)
+	ActionStats(ctx context.Context, f analysis.ActionStatsFilter) ([]analysis.ActionStats, error)
 }
 
 type (
 	// StepFilter selects steps of entities. These types are aliases of the root package's API types.
-	StepFilter = entropy.StepFilter
+	StepFilter = analysis.StepFilter
 	// Step holds the statistics of one step.
-	Step = entropy.StepCounts
+	Step = analysis.StepCounts
 	// Cell is a bucket of a step's latency histogram.
-	Cell = entropy.BucketCount
+	Cell = analysis.BucketCount
 	// Transition counts how often one step followed another.
-	Transition = entropy.TransitionCount
+	Transition = analysis.TransitionCount
 )
 
 // MaxSteps is the maximum number of rows in a query result.
-const MaxSteps = entropy.MaxAnalytics
+const MaxSteps = analysis.MaxAnalytics
 
 // Limit returns the effective row limit for a requested limit n: 1000 by default, and at most MaxSteps.
 func Limit(n int) int {
@@ -51,7 +53,7 @@ func Limit(n int) int {
 type ActionState struct {
 	ID, Command, Tenant, Correlation string
 
-	State       entropy.ActionState
+	State       actions.ActionState
 	RequestedAt time.Time
 	AcceptedAt  *time.Time // when an executor first accepted the action
 	FinishedAt  *time.Time
@@ -107,7 +109,7 @@ func middle(sorted []float64) float64 {
 
 // Rates fills in the success rate and mean times of s. toAccept is the total time from request to first acceptance,
 // and toRepair the total time from deviation to success, both in microseconds.
-func Rates(s *entropy.ActionStats, toAccept, toRepair float64) {
+func Rates(s *analysis.ActionStats, toAccept, toRepair float64) {
 	mean := func(sum float64, n uint64) *float64 {
 		if n == 0 {
 			return nil
@@ -117,15 +119,15 @@ func Rates(s *entropy.ActionStats, toAccept, toRepair float64) {
 	}
 	s.SuccessRate = mean(float64(s.Succeeded), s.Succeeded+s.Failed+s.Canceled)
 	s.MTTA, s.MTTR = mean(toAccept/1e6, s.Accepted), mean(toRepair/1e6, s.Resolved)
-	s.Errors = []entropy.ActionErrors{}
+	s.Errors = []analysis.ActionErrors{}
 }
 
 // maxErrorKinds limits the distinct errors reported for each command and tenant.
 const maxErrorKinds = 100
 
 // AddError appends e to the errors of the statistics entry with the given command and tenant.
-func AddError(all []entropy.ActionStats, command, tenant string, e entropy.ActionErrors) {
-	i := slices.IndexFunc(all, func(s entropy.ActionStats) bool { return s.Command == command && s.Tenant == tenant })
+func AddError(all []analysis.ActionStats, command, tenant string, e analysis.ActionErrors) {
+	i := slices.IndexFunc(all, func(s analysis.ActionStats) bool { return s.Command == command && s.Tenant == tenant })
 	if i >= 0 && len(all[i].Errors) < maxErrorKinds {
 		all[i].Errors = append(all[i].Errors, e)
 	}

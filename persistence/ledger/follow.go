@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Source is a ledger that a [Follower] can read.
 type Source interface {
-	Events(ctx context.Context, f entropy.LedgerFilter) (entropy.LedgerPage, error)
+	Events(ctx context.Context, f entropy.LedgerFilter) (analysis.LedgerPage, error)
 	// Last returns the latest row number, or 0 if the ledger is empty.
 	Last(ctx context.Context) (uint64, error)
 	// Changed returns a channel that is closed when something is committed after the call.
@@ -36,7 +37,7 @@ type Follower struct {
 
 	// Handle is called with one or more new rows, oldest first. If it returns an error, it is called again after a
 	// backoff with the same rows and possibly more.
-	Handle func(ctx context.Context, rows []entropy.LedgerEntry) error
+	Handle func(ctx context.Context, rows []analysis.LedgerEntry) error
 	// Take, if set, is called instead of Handle when there are rows in (at, last]. It reads them itself and returns
 	// the last row that it processed.
 	Take func(ctx context.Context, at, last uint64) (next uint64, err error)

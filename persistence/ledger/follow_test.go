@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
@@ -29,7 +30,7 @@ func open(t *testing.T, path string) *sqlite.Ledger {
 // put records n events of each type. Their IDs are TYPE-NUMBER, with consecutive numbers from the given start.
 func put(t *testing.T, l *sqlite.Ledger, from, n int, types ...string) {
 	t.Helper()
-	var obs []entropy.Observation
+	var obs []analysis.Observation
 	for i := from; i < from+n; i++ {
 		for _, typ := range types {
 			e := entropy.Event{ID: fmt.Sprintf("%s-%d", typ, i), Type: typ, EntityID: "k:1", TS: time.Unix(int64(i), 0)}
@@ -37,7 +38,7 @@ func put(t *testing.T, l *sqlite.Ledger, from, n int, types ...string) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			obs = append(obs, entropy.Observation{Event: e, Body: body})
+			obs = append(obs, analysis.Observation{Event: e, Body: body})
 		}
 	}
 	if _, _, err := l.Record(t.Context(), time.Unix(0, 0), obs, nil); err != nil {
@@ -45,7 +46,7 @@ func put(t *testing.T, l *sqlite.Ledger, from, n int, types ...string) {
 	}
 }
 
-func ids(rows []entropy.LedgerEntry) (all []string) {
+func ids(rows []analysis.LedgerEntry) (all []string) {
 	for _, r := range rows {
 		var e entropy.Event
 		if json.Unmarshal(r.Event, &e) == nil {
@@ -65,7 +66,7 @@ func TestFollow(t *testing.T) {
 	var got []string
 	run := func(enough int) {
 		ctx, stop := context.WithCancel(t.Context())
-		f := ledger.Follower{Source: l, Name: "f", Types: []string{"a.", "b"}, Batch: 7, Handle: func(_ context.Context, rows []entropy.LedgerEntry) error {
+		f := ledger.Follower{Source: l, Name: "f", Types: []string{"a.", "b"}, Batch: 7, Handle: func(_ context.Context, rows []analysis.LedgerEntry) error {
 			got = append(got, ids(rows)...)
 			return nil
 		}, Reached: func(uint64) {
@@ -111,7 +112,7 @@ func TestFollowWhatFails(t *testing.T) {
 		var got []string
 		tries := 0
 		begin := time.Now()
-		f := ledger.Follower{Source: bubble{l}, Name: "f", Batch: 4, Handle: func(_ context.Context, rows []entropy.LedgerEntry) error {
+		f := ledger.Follower{Source: bubble{l}, Name: "f", Batch: 4, Handle: func(_ context.Context, rows []analysis.LedgerEntry) error {
 			if tries++; tries%3 != 0 {
 				return errors.New("not now")
 			}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
@@ -18,7 +20,7 @@ type Mark struct {
 	Entity string
 	Step   string
 	Hour   int64         // hours since 1970, clamped by Within
-	Bucket int           // the [entropy.LatencyBucket], or NotTimed if the event has no latency
+	Bucket int           // the [core.LatencyBucket], or NotTimed if the event has no latency
 	Took   time.Duration // the latency
 	Case   string        // the sequence within which transitions are counted; "" if none
 	Begins bool          // the event is known to be the first of its case
@@ -36,7 +38,7 @@ type ActionMark struct {
 	ID, Command, Tenant, Correlation string
 
 	Type  string
-	State entropy.ActionState // the state after the event; "" if the event does not set one
+	State actions.ActionState // the state after the event; "" if the event does not set one
 	// Rank is the state's position in the action lifecycle. It orders events with the same timestamp.
 	Rank     int
 	Terminal bool
@@ -46,7 +48,7 @@ type ActionMark struct {
 }
 
 // DeviationType is the type of the event that reports an anomaly. The mean time to repair (MTTR) is measured from it.
-const DeviationType = entropy.FindingPrefix + "deviation"
+const DeviationType = core.FindingPrefix + "deviation"
 
 // MarkOf returns the [Mark] of an event.
 func MarkOf(e *entropy.Event) Mark {
@@ -59,8 +61,8 @@ func MarkOf(e *entropy.Event) Mark {
 	case e.Finding() || e.EntityID == "" || e.Type == "":
 		return m
 	case e.Own():
-		m.Entity, m.Case, m.Begins = entropy.Entity(kind, "*"), e.EntityID, e.Version == 1
-		if kind == entropy.KindAction {
+		m.Entity, m.Case, m.Begins = core.Entity(kind, "*"), e.EntityID, e.Version == 1
+		if kind == actions.KindAction {
 			m.Action = actionMark(e)
 		}
 	default:
@@ -68,7 +70,7 @@ func MarkOf(e *entropy.Event) Mark {
 	}
 	m.Step = e.Step()
 	if d, ok := skim.Latency(e); ok {
-		m.Bucket, m.Took = entropy.LatencyBucket(d), d
+		m.Bucket, m.Took = core.LatencyBucket(d), d
 	}
 	return m
 }
@@ -76,7 +78,7 @@ func MarkOf(e *entropy.Event) Mark {
 func actionMark(e *entropy.Event) *ActionMark {
 	var at struct {
 		Command string              `json:"command"`
-		State   entropy.ActionState `json:"state"`
+		State   actions.ActionState `json:"state"`
 		Reason  string              `json:"reason"`
 		Kind    string              `json:"kind"`
 		DryRun  bool                `json:"dry_run"`
@@ -86,11 +88,11 @@ func actionMark(e *entropy.Event) *ActionMark {
 	}
 	_, id := entropy.SplitEntity(e.EntityID)
 	m := &ActionMark{ID: id, Command: at.Command, Tenant: e.Tags["tenant"], Correlation: e.CorrelationID, Type: e.Type, DryRun: at.DryRun}
-	if e.Type == entropy.ActionEvidenceType { // this event records a late result, and does not change the action's state
+	if e.Type == actions.ActionEvidenceType { // this event records a late result, and does not change the action's state
 		return m
 	}
-	m.State, m.Terminal, m.Rank = at.State, at.State.Terminal(), slices.Index(entropy.ActionStates, at.State)
-	if e.Type == entropy.ActionFailedType || e.Type == entropy.ActionRetryingType {
+	m.State, m.Terminal, m.Rank = at.State, at.State.Terminal(), slices.Index(actions.ActionStates, at.State)
+	if e.Type == actions.ActionFailedType || e.Type == actions.ActionRetryingType {
 		m.Reason, m.Kind = at.Reason, at.Kind
 		for _, other := range []string{at.Reason, "unknown"} {
 			m.Kind = cmp.Or(m.Kind, other)

@@ -4,12 +4,12 @@ import (
 	"context"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // Row is a ledger entry with context that was determined on arrival and cannot be derived from the event alone.
 type Row struct {
-	entropy.LedgerEntry
+	analysis.LedgerEntry
 	Prev string // the preceding step among related events (see Mark.Case); "" if none, or if this one arrived out of order
 	// Trigger is, for an action request, the time of the event that prompted it. It is zero if unknown.
 	Trigger time.Time

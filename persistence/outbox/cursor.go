@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
@@ -26,7 +27,7 @@ func readCursor(path string) (entropy.Position, error) {
 		return entropy.Position{}, fmt.Errorf("read the cursor: %w", err)
 	}
 	text, sum, _ := strings.Cut(strings.TrimSpace(string(b)), " ")
-	pos, err := entropy.ParsePosition(text)
+	pos, err := core.ParsePosition(text)
 	if err != nil || sum != checksum(text) {
 		return entropy.Position{}, fmt.Errorf("the cursor %s is damaged", path)
 	}

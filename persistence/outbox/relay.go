@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -178,7 +179,7 @@ func (r *Relay) begin(ctx context.Context) (entropy.Position, error) {
 			r.cfg.Logger.Warn("the sink lost its data; sending all events again", "sink", r.cfg.Name, "events", newest)
 		}
 	case r.follows(last):
-	case r.cfg.Source.Contains(last), entropy.Generation(last.Epoch) < entropy.Generation(epoch):
+	case r.cfg.Source.Contains(last), core.Generation(last.Epoch) < core.Generation(epoch):
 		r.cfg.Logger.Warn("the sink has a different history or lacks removed events; sending the journal from the beginning",
 			"sink", r.cfg.Name, "at", last, "epoch", epoch)
 		if s, ok := r.cfg.Sink.(Resetter); ok {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // source is a fake journal whose events have no content.
@@ -108,7 +109,7 @@ func (s *sink) Last(context.Context) (entropy.Position, error) {
 func (s *sink) Reset(context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.got, s.epoch = nil, entropy.NextGeneration(s.epoch)
+	s.got, s.epoch = nil, core.NextGeneration(s.epoch)
 	s.resets++
 	return nil
 }
@@ -394,7 +395,7 @@ func TestCursor(t *testing.T) {
 // events.
 func TestEpochs(t *testing.T) {
 	src, dst, cursor := at(t, 50)
-	restored := entropy.NextGeneration(1)
+	restored := core.NextGeneration(1)
 	synctest.Test(t, func(t *testing.T) {
 		src.epoch = restored
 		dst.got = []uint64{1, 2, 3}

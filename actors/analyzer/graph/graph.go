@@ -5,28 +5,28 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 type (
 	// Graph is a process graph. It and its parts are defined in the root package, because clients receive them.
-	Graph = entropy.EntropyGraph
+	Graph = analysis.EntropyGraph
 	// Node is a step.
-	Node = entropy.GraphNode
+	Node = analysis.GraphNode
 	// Edge is a transition.
-	Edge = entropy.GraphEdge
+	Edge = analysis.GraphEdge
 	// Change records a change in a transition's probability.
-	Change = entropy.GraphChange
+	Change = analysis.GraphChange
 	// LeftOut counts the nodes and edges that Bound omitted.
-	LeftOut = entropy.GraphLeftOut
+	LeftOut = analysis.GraphLeftOut
 )
 
 // The roles of a node.
 const (
-	Step  = entropy.GraphStep
-	Start = entropy.GraphStart
-	End   = entropy.GraphEnd
-	Other = entropy.GraphOther
+	Step  = analysis.GraphStep
+	Start = analysis.GraphStart
+	End   = analysis.GraphEnd
+	Other = analysis.GraphOther
 )
 
 // Normalize builds a graph from nodes and from edges that refer to them by index. It sorts both and assigns node

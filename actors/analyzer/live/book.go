@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/format/calendar"
 )
@@ -19,7 +20,7 @@ type book struct {
 	all   []*entropy.Deviation           // in ledger order
 	about map[*entropy.Deviation]subject // the tenant and job of each deviation that has a tenant
 	final map[string]string              // the final explanation of each ended deviation, by ID
-	mutes []entropy.EntropyMute
+	mutes []analysis.EntropyMute
 	today today
 	rules map[string]*calendar.Recurrence // recurrence rules, by mute ID
 	open  map[bookKey][]*entropy.Deviation
@@ -49,15 +50,15 @@ func keyOf(entity, step, channel, correlation string, from time.Time) bookKey {
 // apply updates the book from one of the analyzer's own events, which the ledger received at the given time.
 func (b *book) apply(e *entropy.Event, received time.Time) {
 	switch e.Type {
-	case entropy.EntropyMuted:
+	case analysis.EntropyMuted:
 		b.mute(e.Attrs)
-	case entropy.EntropyDeviation:
+	case analysis.EntropyDeviation:
 		d := &entropy.Deviation{ID: e.ID, EntityID: e.EntityID, CorrelationID: e.CorrelationID}
 		if json.Unmarshal(e.Attrs, &d.DeviationAttrs) == nil {
 			b.enter(d, e, received)
 		}
-	case entropy.EntropyRecovered:
-		var r entropy.RecoveredAttrs
+	case analysis.EntropyRecovered:
+		var r analysis.RecoveredAttrs
 		if json.Unmarshal(e.Attrs, &r) != nil {
 			return
 		}

@@ -9,6 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -28,11 +30,11 @@ func TestAConnectorThatComesBack(t *testing.T) {
 	if len(found) > n/5 {
 		t.Errorf("%d deviations, the first: %+v", len(found), found[0])
 	}
-	if silent := r.ledger.all(t, entropy.EntropySourceSilent); len(silent) != 1 {
+	if silent := r.ledger.all(t, analysis.EntropySourceSilent); len(silent) != 1 {
 		t.Errorf("it was silent %d times", len(silent))
 	}
 	again := 0
-	for _, e := range r.ledger.all(t, entropy.EntropyRecovered) {
+	for _, e := range r.ledger.all(t, analysis.EntropyRecovered) {
 		if e.EntityID == "source:shop" && strings.HasPrefix(e.CorrelationID, "silent:") {
 			again++
 		}
@@ -75,7 +77,7 @@ func TestTheControlPlaneWasDown(t *testing.T) {
 	if found := r.deviations(""); len(found) > n/10 {
 		t.Errorf("%d deviations, the first: %+v", len(found), found[0])
 	}
-	if silent := r.ledger.all(t, entropy.EntropySourceSilent); len(silent) != 0 {
+	if silent := r.ledger.all(t, analysis.EntropySourceSilent); len(silent) != 0 {
 		t.Errorf("silent: %v", silent)
 	}
 }
@@ -101,7 +103,7 @@ func TestTwoSystemsOfOneCase(t *testing.T) {
 	if found := r.deviations(""); len(found) > 3*n+1 { // and the silence itself
 		t.Errorf("%d deviations, the first: %+v", len(found), found[0])
 	}
-	silent := r.ledger.all(t, entropy.EntropySourceSilent)
+	silent := r.ledger.all(t, analysis.EntropySourceSilent)
 	if len(silent) != 1 {
 		t.Errorf("%d silent sources", len(silent))
 	}
@@ -159,7 +161,7 @@ func TestAWorkerOfTheFabricBreaks(t *testing.T) {
 		id, worker := "j"+at.Format("150405.000")+at.Format("02"), []string{"a", "b", "c"}[i%3]
 		row(entropy.JobSubmitted, id, `{"spec":{"name":"build"},"state":"pending"}`)
 		row(entropy.JobAssigned, id, `{"assignment_id":"x`+id+`","worker_id":"`+worker+`"}`)
-		row(entropy.JobStarted, id, `{}`)
+		row(jobs.JobStarted, id, `{}`)
 		if fails := 0.02 + map[bool]float64{true: 0.6}[i > 2000 && worker == "b"]; rand.Float64() < fails {
 			row(entropy.JobFailed, id, `{"reason":"exit"}`)
 		} else {

@@ -8,12 +8,13 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 )
 
 // Ledger is the part of the ledger that a [Watcher] uses.
 type Ledger interface {
-	Events(ctx context.Context, f entropy.LedgerFilter) (entropy.LedgerPage, error)
+	Events(ctx context.Context, f entropy.LedgerFilter) (analysis.LedgerPage, error)
 	// Last returns the number of the newest row, or 0 if the ledger is empty.
 	Last(ctx context.Context) (uint64, error)
 	// Changed returns a channel that is closed when something is committed after the call.
@@ -22,7 +23,7 @@ type Ledger interface {
 	Cursor(ctx context.Context, name string) (uint64, error)
 	SetCursor(ctx context.Context, name string, row uint64) error
 	// Record stores events, skipping duplicates. If it returns no error, they are durable.
-	Record(ctx context.Context, at time.Time, events []entropy.Observation, dead []entropy.DeadItem) (known []bool, ids []int64, err error)
+	Record(ctx context.Context, at time.Time, events []analysis.Observation, dead []analysis.DeadItem) (known []bool, ids []int64, err error)
 }
 
 // Predict selects which predictions are recorded automatically.

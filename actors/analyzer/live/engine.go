@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/own"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/analysis/recall"
@@ -80,7 +81,7 @@ func newEngine(c Config) *engine {
 }
 
 // takeRow processes the next ledger row.
-func (e *engine) takeRow(entry *entropy.LedgerEntry) {
+func (e *engine) takeRow(entry *analysis.LedgerEntry) {
 	if e.row = entry.Row; e.first == 0 {
 		e.first = entry.Row
 	}
@@ -98,7 +99,7 @@ func (e *engine) takeRow(entry *entropy.LedgerEntry) {
 		return
 	}
 	if strings.HasPrefix(v.Type, analyzer.OwnPrefix) {
-		if entry.Origin == Origin && v.Type == entropy.EntropyStarted {
+		if entry.Origin == Origin && v.Type == analysis.EntropyStarted {
 			e.restarted(before)
 			return
 		}
@@ -142,8 +143,8 @@ func (e *engine) takeRow(entry *entropy.LedgerEntry) {
 // adopt applies a user's request to accept a series as normal. The request is a ledger event, so a replay applies
 // it too.
 func (e *engine) adopt(v *entropy.Event) {
-	var a entropy.AdoptedAttrs
-	if v.Type != entropy.EntropyAdopted || json.Unmarshal(v.Attrs, &a) != nil {
+	var a analysis.AdoptedAttrs
+	if v.Type != analysis.EntropyAdopted || json.Unmarshal(v.Attrs, &a) != nil {
 		return
 	}
 	if s := e.namedSource(v.EntityID, a.Step); s != nil {

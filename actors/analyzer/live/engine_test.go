@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -135,7 +136,7 @@ func TestADeadConnector(t *testing.T) {
 			late++
 		}
 	}
-	silent := r.ledger.all(t, entropy.EntropySourceSilent)
+	silent := r.ledger.all(t, analysis.EntropySourceSilent)
 	if late > n/20 || len(silent) != 1 {
 		t.Errorf("%d of the dead source's orders are late, %d sources silent", late, len(silent))
 	}
@@ -149,7 +150,7 @@ func TestADeadConnector(t *testing.T) {
 		r.tick(end.Add(time.Duration(7+i)*time.Hour + 50*time.Minute))
 	}
 	said := 0
-	for _, e := range r.ledger.all(t, entropy.EntropySourceSilent) {
+	for _, e := range r.ledger.all(t, analysis.EntropySourceSilent) {
 		if e.EntityID == "source:dead" {
 			said++
 		}
@@ -246,7 +247,7 @@ func TestReplayFindsTheSame(t *testing.T) {
 		again.engine.tick(r.engine.mark)
 		keep(t, found, again.engine.out)
 		recorded := map[string]string{}
-		for _, typ := range []string{entropy.EntropyDeviation, entropy.EntropyRecovered, entropy.EntropySourceSilent} {
+		for _, typ := range []string{analysis.EntropyDeviation, analysis.EntropyRecovered, analysis.EntropySourceSilent} {
 			for id, e := range r.ledger.all(t, typ) {
 				recorded[id] = e.IdempotencyKey
 			}
@@ -266,7 +267,7 @@ func TestReplayFindsTheSame(t *testing.T) {
 func keep(t *testing.T, into map[string]string, events []entropy.Event) {
 	t.Helper()
 	for _, e := range events {
-		if e.Type != entropy.EntropyPhi && e.Type != entropy.EntropyPredicted {
+		if e.Type != analysis.EntropyPhi && e.Type != analysis.EntropyPredicted {
 			into[e.ID] = e.IdempotencyKey
 		}
 	}
@@ -296,7 +297,7 @@ func TestRubbish(t *testing.T) {
 		}
 		future := step("shop", events[i].EntityID, "taken", events[i].CorrelationID, events[i].TS.AddDate(30, 0, 0))
 		forged := step("shop", "order:x", "x", "x", events[i].TS)
-		forged.Type = entropy.EntropyDeviation
+		forged.Type = analysis.EntropyDeviation
 		forged.Attrs = json.RawMessage(`{"step":"x","channel":"late","bits":64}`)
 		nobody := step("shop", "", "x", "x", events[i].TS)
 		dirty.ledger.put(t, events[i].TS.Add(-time.Minute), future, forged, nobody)
@@ -351,7 +352,7 @@ func TestTheNewNormal(t *testing.T) {
 		t.Fatal("twenty times slower is no deviation")
 	}
 	for _, d := range before {
-		e, err := event(entropy.EntropyAdopted, d.EntityID, "adopted:"+d.ID, at, nil, entropy.AdoptedAttrs{Step: d.Step, By: "admin:me"})
+		e, err := event(analysis.EntropyAdopted, d.EntityID, "adopted:"+d.ID, at, nil, analysis.AdoptedAttrs{Step: d.Step, By: "admin:me"})
 		if err != nil {
 			t.Fatal(err)
 		}

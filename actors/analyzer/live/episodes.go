@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 )
 
@@ -38,7 +39,7 @@ const unclaimedTTL = 24 * time.Hour
 // replay. Late and missing events need no matching: their start time is that of the preceding event, which is the same
 // in every replay. Nor do the findings of package peers, which ends them itself, or silent sources.
 func episodic(channel string, sensitive bool) bool {
-	return incident.Lasts(channel, !sensitive) && !awaited(channel) && !entropy.IsPeerChannel(channel) && channel != incident.Silent
+	return incident.Lasts(channel, !sensitive) && !awaited(channel) && !analysis.IsPeerChannel(channel) && channel != incident.Silent
 }
 
 // opened notes a finding, and reports whether it is new.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 )
 
@@ -27,9 +28,9 @@ func event(typ, entity, key string, at time.Time, tags map[string]string, attrs 
 	if tags == nil {
 		tags = make(map[string]string, 1)
 	}
-	tags["detected_by"] = entropy.EntropyModel
+	tags["detected_by"] = analysis.EntropyModel
 	return entropy.Event{ID: identifier(key), TS: at.UTC(), Type: typ, EntityID: entity, IdempotencyKey: key,
-		Source: entropy.Source{System: "entropy", NS: map[string]string{"component": Component}}, Tags: tags, Attrs: b, Schema: entropy.EntropySchema}, nil
+		Source: entropy.Source{System: "entropy", NS: map[string]string{"component": Component}}, Tags: tags, Attrs: b, Schema: analysis.EntropySchema}, nil
 }
 
 // identifier derives an event ID from an idempotency key.
@@ -65,7 +66,7 @@ func deviationEvent(d *analyzer.Deviation, cause string, muted bool, shared map[
 	if d.Channel == analyzer.Value && !d.Sensitive {
 		key += valueEpisode
 	}
-	e, err := event(entropy.EntropyDeviation, d.Entity, key, d.At, map[string]string{"step": d.Step, "channel": d.Channel}, &found.DeviationAttrs)
+	e, err := event(analysis.EntropyDeviation, d.Entity, key, d.At, map[string]string{"step": d.Step, "channel": d.Channel}, &found.DeviationAttrs)
 	e.CorrelationID, e.CausationID = found.CorrelationID, cause
 	return e, err
 }
@@ -80,26 +81,26 @@ func recoveredEvent(x *analyzer.Ended) (entropy.Event, error) {
 	if x.Why != "" {
 		tags["why"] = x.Why
 	}
-	e, err := event(entropy.EntropyRecovered, x.Entity, "rec:"+key, x.At, tags,
-		entropy.RecoveredAttrs{Step: x.Step, Channel: x.Channel, At: x.At.UTC(), From: x.From.UTC(), How: x.How})
+	e, err := event(analysis.EntropyRecovered, x.Entity, "rec:"+key, x.At, tags,
+		analysis.RecoveredAttrs{Step: x.Step, Channel: x.Channel, At: x.At.UTC(), From: x.From.UTC(), How: x.How})
 	e.CorrelationID, e.CausationID = analyzer.Correlation(x.Entity, x.Step, x.Case, x.From), identifier(key)
 	return e, err
 }
 
 // predictedEvent returns the event that records a prediction.
-func predictedEvent(o *analyzer.Observation, p *entropy.PredictedAttrs, cause string) (entropy.Event, error) {
+func predictedEvent(o *analyzer.Observation, p *analysis.PredictedAttrs, cause string) (entropy.Event, error) {
 	key := fmt.Sprintf("pred:%s:%s:%s", o.Case, o.Step, o.At.UTC().Format(time.RFC3339Nano))
-	e, err := event(entropy.EntropyPredicted, o.Entity, key, o.At, map[string]string{"step": o.Step}, p)
+	e, err := event(analysis.EntropyPredicted, o.Entity, key, o.At, map[string]string{"step": o.Step}, p)
 	e.CorrelationID, e.CausationID = o.Case, cause
 	return e, err
 }
 
 // prediction converts a prediction to its API form.
-func prediction(step string, p *analyzer.Prediction) entropy.PredictedAttrs {
-	attrs := entropy.PredictedAttrs{Step: step, Since: p.Since.UTC(), Next: []entropy.ExpectedStep{},
-		Confidence: analyzer.Finite(p.Confidence), Model: entropy.EntropyModel}
+func prediction(step string, p *analyzer.Prediction) analysis.PredictedAttrs {
+	attrs := analysis.PredictedAttrs{Step: step, Since: p.Since.UTC(), Next: []analysis.ExpectedStep{},
+		Confidence: analyzer.Finite(p.Confidence), Model: analysis.EntropyModel}
 	for _, x := range p.Next {
-		attrs.Next = append(attrs.Next, entropy.ExpectedStep{Step: x.Step, P: analyzer.Finite(x.P)})
+		attrs.Next = append(attrs.Next, analysis.ExpectedStep{Step: x.Step, P: analyzer.Finite(x.P)})
 	}
 	if !p.Deadline.IsZero() {
 		deadline := p.Deadline.UTC()
@@ -116,8 +117,8 @@ func silentKey(system string, since time.Time) string {
 // silentEvent returns the event of a source that has become silent.
 func silentEvent(system string, since, at time.Time, allowed time.Duration) (entropy.Event, error) {
 	key := silentKey(system, since)
-	e, err := event(entropy.EntropySourceSilent, incident.SourcePrefix+system, key, at, nil,
-		entropy.SourceSilentAttrs{Since: since.UTC(), Allowed: allowed.Milliseconds()})
+	e, err := event(analysis.EntropySourceSilent, incident.SourcePrefix+system, key, at, nil,
+		analysis.SourceSilentAttrs{Since: since.UTC(), Allowed: allowed.Milliseconds()})
 	e.CorrelationID = key
 	return e, err
 }
@@ -125,8 +126,8 @@ func silentEvent(system string, since, at time.Time, allowed time.Duration) (ent
 // resumedEvent returns the event that ends a [silentEvent].
 func resumedEvent(system string, since, at time.Time, how string) (entropy.Event, error) {
 	key := silentKey(system, since)
-	e, err := event(entropy.EntropyRecovered, incident.SourcePrefix+system, "rec:"+key, at, map[string]string{"channel": incident.Silent},
-		entropy.RecoveredAttrs{Channel: incident.Silent, At: at.UTC(), From: since.UTC(), How: how})
+	e, err := event(analysis.EntropyRecovered, incident.SourcePrefix+system, "rec:"+key, at, map[string]string{"channel": incident.Silent},
+		analysis.RecoveredAttrs{Channel: incident.Silent, At: at.UTC(), From: since.UTC(), How: how})
 	e.CorrelationID, e.CausationID = key, identifier(key)
 	return e, err
 }
@@ -137,9 +138,9 @@ func phiEvent(s *slot, begin time.Time) (entropy.Event, error) {
 	for _, k := range s.kinds {
 		kinds[k.kind] = analyzer.Finite(k.phi())
 	}
-	return event(entropy.EntropyPhi, "system:phi", "phi:"+begin.UTC().Format(time.RFC3339), begin.Add(time.Hour), nil,
-		entropy.PhiAttrs{Phi: analyzer.Finite(s.all.phi()), Events: s.all.events, Absent: s.all.absent,
-			Window: entropy.TimeWindow{From: begin.UTC(), To: begin.Add(time.Hour).UTC()}, Kinds: kinds})
+	return event(analysis.EntropyPhi, "system:phi", "phi:"+begin.UTC().Format(time.RFC3339), begin.Add(time.Hour), nil,
+		analysis.PhiAttrs{Phi: analyzer.Finite(s.all.phi()), Events: s.all.events, Absent: s.all.absent,
+			Window: analysis.TimeWindow{From: begin.UTC(), To: begin.Add(time.Hour).UTC()}, Kinds: kinds})
 }
 
 func orEmpty(s []string) []string {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 )
 
@@ -62,7 +63,7 @@ func (a arrival) isNew(at time.Time) bool {
 // muted reports whether a mute covers the entity's step at the given time. A single mute also covers the new part of an
 // export that arrives during it. Calendars and repeating mutes describe when things happen, so they do not.
 func (e *engine) muted(entity, step string, at time.Time) bool {
-	return e.book.muted(entity, step, at) || e.arrival.isNew(at) && slices.ContainsFunc(e.book.mutes, func(m entropy.EntropyMute) bool {
+	return e.book.muted(entity, step, at) || e.arrival.isNew(at) && slices.ContainsFunc(e.book.mutes, func(m analysis.EntropyMute) bool {
 		return m.Repeat == "" && m.Event == "" && m.Covers(entity, step, e.received)
 	})
 }

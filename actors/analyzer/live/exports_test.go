@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 )
 
@@ -53,7 +54,7 @@ func TestFindingsInExports(t *testing.T) {
 			if c.isNew {
 				want = arrived
 			}
-			for _, found := range r.ledger.all(t, entropy.EntropyDeviation) {
+			for _, found := range r.ledger.all(t, analysis.EntropyDeviation) {
 				if found.CausationID == e.ID && found.Tags["channel"] == "run" {
 					if got := imports.Known(&found, found.TS); !got.Equal(want) {
 						t.Errorf("its age counts from %v, want %v", got, want)
@@ -68,7 +69,7 @@ func TestFindingsInExports(t *testing.T) {
 
 // A mute covers the older rows of an export that arrives during it, unless it repeats. A fault that outlasts it is reported.
 func TestMuteCoversExport(t *testing.T) {
-	for repeat, want := range map[string][2]int{"": {0, 1}, entropy.MuteYearly: {1, 1}} {
+	for repeat, want := range map[string][2]int{"": {0, 1}, analysis.MuteYearly: {1, 1}} {
 		r := newRig(t, settings())
 		deliver := func(n, receivedOn int, took time.Duration) {
 			e := step("erp", "supplier:acme", "delivered", "", day0.Add(time.Duration(n)*day))
@@ -79,8 +80,8 @@ func TestMuteCoversExport(t *testing.T) {
 			deliver(n, 301, 10*day+time.Duration(n*7%48)*time.Hour)
 		}
 		from := day0.Add(302*day + time.Hour)
-		mute, err := event(entropy.EntropyMuted, "system:analyzer", "muted:m", from, nil,
-			&entropy.EntropyMute{ID: "m", Entity: "supplier:acme", From: from, Until: from.Add(12 * time.Hour), Repeat: repeat})
+		mute, err := event(analysis.EntropyMuted, "system:analyzer", "muted:m", from, nil,
+			&analysis.EntropyMute{ID: "m", Entity: "supplier:acme", From: from, Until: from.Add(12 * time.Hour), Repeat: repeat})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -90,8 +91,8 @@ func TestMuteCoversExport(t *testing.T) {
 			deliver(301+i, 302+i, 200*day)
 			r.drain(day0.Add(time.Duration(302+i)*day + 6*time.Hour))
 			alarms := 0
-			for _, found := range r.ledger.all(t, entropy.EntropyDeviation) {
-				var d entropy.DeviationAttrs
+			for _, found := range r.ledger.all(t, analysis.EntropyDeviation) {
+				var d analysis.DeviationAttrs
 				if json.Unmarshal(found.Attrs, &d) == nil && d.Channel == "run" && !d.Muted {
 					alarms++
 				}

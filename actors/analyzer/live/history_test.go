@@ -13,6 +13,10 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/own"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/analysis/recall"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -110,7 +114,7 @@ func TestHistoryOutlastsRestarts(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	s := newSite(t)
 	s.restart()
-	if _, err := s.w.Mute(t.Context(), entropy.EntropyMute{Entity: "other:", From: day0, Until: day0.Add(time.Hour), Repeat: entropy.MuteWeekly}); err != nil {
+	if _, err := s.w.Mute(t.Context(), analysis.EntropyMute{Entity: "other:", From: day0, Until: day0.Add(time.Hour), Repeat: analysis.MuteWeekly}); err != nil {
 		t.Fatal(err)
 	}
 	s.runs(30, night, time.Minute)
@@ -303,22 +307,22 @@ func TestInheritedAlarms(t *testing.T) {
 // The history keeps every field that the analyzer reads.
 func TestHistoryTeachesTheSame(t *testing.T) {
 	testenv.SkipUnderRace(t)
-	var rows []entropy.LedgerEntry
+	var rows []analysis.LedgerEntry
 	for i, e := range [][4]string{
 		{journalOrigin, entropy.JobSubmitted, "job:1", `{"state":"pending","spec":{"queue":"gpu","command":["/bin/report","x"],"env":{"A":"b"}}}`},
 		{journalOrigin, entropy.JobAssigned, "job:1", `{"worker_id":"w","assignment_id":"a","grant":{"pool":1,"slots":4}}`},
-		{journalOrigin, entropy.JobStarted, "job:1", `{}`},
+		{journalOrigin, jobs.JobStarted, "job:1", `{}`},
 		{journalOrigin, entropy.JobFailed, "job:1", `{"reason":"exit"}`},
-		{journalOrigin, entropy.ActionAcceptedType, "action:1", `{"command":"page","executor":"x"}`},
-		{journalOrigin, entropy.ActionFailedType, "action:1", `{"command":"page","attempt_id":"t","kind":"timeout","duration_ms":5}`},
-		{journalOrigin, entropy.ScheduleFired, "schedule:s", `{}`},
+		{journalOrigin, actions.ActionAcceptedType, "action:1", `{"command":"page","executor":"x"}`},
+		{journalOrigin, actions.ActionFailedType, "action:1", `{"command":"page","attempt_id":"t","kind":"timeout","duration_ms":5}`},
+		{journalOrigin, schedules.ScheduleFired, "schedule:s", `{}`},
 		{"http", "built", "ci:main", `{"latency_sec":2,"value":3,"nested":{"value":4}}`},
 		{"http", "built", "ci:main", `{"duration_ms":2,"outcome":"lost"}`},
 	} {
-		rows = append(rows, entropy.LedgerEntry{Origin: e[0], Event: fmt.Appendf(nil,
+		rows = append(rows, analysis.LedgerEntry{Origin: e[0], Event: fmt.Appendf(nil,
 			`{"id":"e%d","ts":"2026-01-05T00:00:0%[1]dZ","event_type":%q,"entity_id":%q,"attrs":%s,"correlation_id":"c","source":{"system":"s"},"tags":{"step":"b","result":"failure"}}`, i, e[1], e[2], e[3])})
 	}
-	observe := func(rows []entropy.LedgerEntry) (all []analyzer.Observation) {
+	observe := func(rows []analysis.LedgerEntry) (all []analyzer.Observation) {
 		var mapper own.Mapper
 		for _, row := range rows {
 			var e entropy.Event
@@ -337,7 +341,7 @@ func TestHistoryTeachesTheSame(t *testing.T) {
 	for i := range rows {
 		sum.Add(&rows[i])
 	}
-	var reduced []entropy.LedgerEntry
+	var reduced []analysis.LedgerEntry
 	for _, e := range sum.Entries() {
 		reduced = append(reduced, e.LedgerEntry)
 	}

@@ -13,17 +13,18 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // memory is an in-memory ledger.
 type memory struct {
 	mu      sync.Mutex
-	rows    []entropy.LedgerEntry
+	rows    []analysis.LedgerEntry
 	ids     map[string]bool
 	cursors map[string]uint64
 	changed chan struct{}
-	broken  error                 // the error that Record returns for the analyzer's own events
-	refused []entropy.Observation // the events that Record refused with that error
+	broken  error                  // the error that Record returns for the analyzer's own events
+	refused []analysis.Observation // the events that Record refused with that error
 }
 
 func newMemory() *memory {
@@ -32,10 +33,10 @@ func newMemory() *memory {
 
 var _ Ledger = (*memory)(nil)
 
-func (m *memory) Events(_ context.Context, f entropy.LedgerFilter) (entropy.LedgerPage, error) {
+func (m *memory) Events(_ context.Context, f entropy.LedgerFilter) (analysis.LedgerPage, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	page := entropy.LedgerPage{Next: f.After}
+	page := analysis.LedgerPage{Next: f.After}
 	for i := int(f.After); i < len(m.rows) && len(page.Entries) < f.Limit; i++ {
 		var e entropy.Event
 		if len(f.Types) > 0 && (json.Unmarshal(m.rows[i].Event, &e) != nil || !slices.Contains(f.Types, e.Type)) {
@@ -71,7 +72,7 @@ func (m *memory) SetCursor(_ context.Context, name string, row uint64) error {
 	return nil
 }
 
-func (m *memory) Record(_ context.Context, at time.Time, events []entropy.Observation, _ []entropy.DeadItem) (known []bool, ids []int64, err error) {
+func (m *memory) Record(_ context.Context, at time.Time, events []analysis.Observation, _ []analysis.DeadItem) (known []bool, ids []int64, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.broken != nil && len(events) > 0 && events[0].Origin == Origin {
@@ -85,7 +86,7 @@ func (m *memory) Record(_ context.Context, at time.Time, events []entropy.Observ
 			continue
 		}
 		m.ids[e.Event.ID] = true
-		m.rows = append(m.rows, entropy.LedgerEntry{Row: uint64(len(m.rows) + 1), ReceivedAt: at, Origin: e.Origin, Event: e.Body})
+		m.rows = append(m.rows, analysis.LedgerEntry{Row: uint64(len(m.rows) + 1), ReceivedAt: at, Origin: e.Origin, Event: e.Body})
 	}
 	close(m.changed)
 	m.changed = make(chan struct{})
@@ -95,13 +96,13 @@ func (m *memory) Record(_ context.Context, at time.Time, events []entropy.Observ
 // put records external events with the given receipt time.
 func (m *memory) put(t *testing.T, at time.Time, events ...entropy.Event) {
 	t.Helper()
-	obs := make([]entropy.Observation, len(events))
+	obs := make([]analysis.Observation, len(events))
 	for i, e := range events {
 		body, err := json.Marshal(&e)
 		if err != nil {
 			t.Fatal(err)
 		}
-		obs[i] = entropy.Observation{Event: e, Body: body, Origin: "http:test"}
+		obs[i] = analysis.Observation{Event: e, Body: body, Origin: "http:test"}
 	}
 	if _, _, err := m.Record(context.Background(), at, obs, nil); err != nil {
 		t.Fatal(err)
@@ -176,13 +177,13 @@ func (r *rig) drain(now time.Time) {
 
 func (r *rig) record(now time.Time) {
 	r.t.Helper()
-	obs := make([]entropy.Observation, len(r.engine.out))
+	obs := make([]analysis.Observation, len(r.engine.out))
 	for i, e := range r.engine.out {
 		body, err := json.Marshal(&e)
 		if err != nil {
 			r.t.Fatal(err)
 		}
-		obs[i] = entropy.Observation{Event: e, Body: body, Origin: Origin}
+		obs[i] = analysis.Observation{Event: e, Body: body, Origin: Origin}
 	}
 	r.engine.out = nil
 	if _, _, err := r.ledger.Record(context.Background(), now, obs, nil); err != nil {
@@ -201,7 +202,7 @@ func (r *rig) tick(now time.Time) {
 // restart discards the engine, including its unrecorded findings, and starts a new one.
 func (r *rig) restart(now time.Time) {
 	r.t.Helper()
-	e, err := event(entropy.EntropyStarted, "system:analyzer", "started:"+now.String(), now, nil, struct{}{})
+	e, err := event(analysis.EntropyStarted, "system:analyzer", "started:"+now.String(), now, nil, struct{}{})
 	if err != nil {
 		r.t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -28,7 +29,7 @@ func TestLastingFaults(t *testing.T) {
 		for _, mute := range []time.Duration{0, 4 * time.Hour} {
 			o, next := NewOffline(Config{}, start.AddDate(1, 0, 0)), 0
 			if mute > 0 {
-				if _, err := o.watcher.Mute(t.Context(), entropy.EntropyMute{Entity: "shop:a", From: begin, Until: begin.Add(mute)}); err != nil {
+				if _, err := o.watcher.Mute(t.Context(), analysis.EntropyMute{Entity: "shop:a", From: begin, Until: begin.Add(mute)}); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -60,7 +61,7 @@ func TestFaultOutlastsAMute(t *testing.T) {
 		{analyzer.Missing, 1, 31, 0}, {analyzer.Missing, 1, 99, 1},
 	} {
 		m := newMarked(t)
-		if _, err := m.watcher.Mute(t.Context(), entropy.EntropyMute{Entity: "job:", From: day0.AddDate(0, 0, 30), Until: day0.AddDate(0, 0, 31)}); err != nil {
+		if _, err := m.watcher.Mute(t.Context(), analysis.EntropyMute{Entity: "job:", From: day0.AddDate(0, 0, 30), Until: day0.AddDate(0, 0, 31)}); err != nil {
 			t.Fatal(err)
 		}
 		m.until(33, func(day, hour int) {

@@ -8,26 +8,28 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/calendar"
 )
 
-var _ entropy.MuteService = (*Watcher)(nil)
+var _ analysis.MuteService = (*Watcher)(nil)
 
 // maxMutes bounds how many mutes are remembered; further ones are refused.
 const maxMutes = 1000
 
 // mute applies an event that adds or removes a mute.
 func (b *book) mute(raw json.RawMessage) {
-	var m entropy.EntropyMute
+	var m analysis.EntropyMute
 	if json.Unmarshal(raw, &m) != nil || m.Validate() != nil {
 		return
 	}
-	b.mutes = slices.DeleteFunc(b.mutes, func(x entropy.EntropyMute) bool { return x.ID == m.ID })
+	b.mutes = slices.DeleteFunc(b.mutes, func(x analysis.EntropyMute) bool { return x.ID == m.ID })
 	b.today = today{}
 	if delete(b.rules, m.ID); m.Ended {
 		return
 	}
-	if b.mutes = append(b.mutes, m); m.Repeat != entropy.MuteRule {
+	if b.mutes = append(b.mutes, m); m.Repeat != analysis.MuteRule {
 		return
 	}
 	if r, err := calendar.NewRecurrence(&m); err == nil { // cannot fail: Watcher.Mute validated the rule
@@ -41,18 +43,18 @@ func (b *book) mute(raw json.RawMessage) {
 // today caches the mutes that may cover part of one day, so that each event is checked against only those.
 type today struct {
 	from  time.Time
-	mutes []entropy.EntropyMute
+	mutes []analysis.EntropyMute
 }
 
 // near returns the mutes that may cover a time.
-func (b *book) near(at time.Time) []entropy.EntropyMute {
+func (b *book) near(at time.Time) []analysis.EntropyMute {
 	const day = 24 * time.Hour
 	if from := at.Truncate(day); !from.Equal(b.today.from) {
 		b.today = today{from, b.today.mutes[:0]}
 		for _, m := range b.mutes {
 			if r := b.rules[m.ID]; r != nil {
 				for _, w := range r.Between(from, from.Add(day)) {
-					b.today.mutes = append(b.today.mutes, entropy.EntropyMute{Entity: m.Entity, Step: m.Step, From: w.From, Until: w.To})
+					b.today.mutes = append(b.today.mutes, analysis.EntropyMute{Entity: m.Entity, Step: m.Step, From: w.From, Until: w.To})
 				}
 				continue
 			}
@@ -80,12 +82,12 @@ func (b *book) muted(entity, step string, at time.Time) bool {
 	return false
 }
 
-// Mute implements [entropy.MuteService].
-func (w *Watcher) Mute(ctx context.Context, m entropy.EntropyMute) (entropy.EntropyMute, error) {
+// Mute implements [analysis.MuteService].
+func (w *Watcher) Mute(ctx context.Context, m analysis.EntropyMute) (analysis.EntropyMute, error) {
 	if err := m.Validate(); err != nil {
 		return m, err
 	}
-	if m.Repeat == entropy.MuteRule {
+	if m.Repeat == analysis.MuteRule {
 		if _, err := calendar.NewRecurrence(&m); err != nil {
 			return m, entropy.Errorf(entropy.CodeInvalid, "%v", err)
 		}
@@ -96,7 +98,7 @@ func (w *Watcher) Mute(ctx context.Context, m entropy.EntropyMute) (entropy.Entr
 	}
 	full, known := false, false
 	if err := w.ask(ctx, func(e *engine) {
-		i := slices.IndexFunc(e.book.mutes, func(x entropy.EntropyMute) bool { return x.ID == m.ID })
+		i := slices.IndexFunc(e.book.mutes, func(x analysis.EntropyMute) bool { return x.ID == m.ID })
 		if full, known = !w.offline && len(e.book.mutes) >= maxMutes, i >= 0; known {
 			m = e.book.mutes[i]
 		}
@@ -107,13 +109,13 @@ func (w *Watcher) Mute(ctx context.Context, m entropy.EntropyMute) (entropy.Entr
 		return m, entropy.Errorf(entropy.CodeInvalid, "the limit of %d mutes has been reached", maxMutes).
 			WithHint("replace several mutes with one that repeats weekly or yearly")
 	}
-	m.By, m.Ended = entropy.PrincipalFrom(ctx).String(), false
+	m.By, m.Ended = core.PrincipalFrom(ctx).String(), false
 	return m, w.recordMute(ctx, &m)
 }
 
-// Unmute implements [entropy.MuteService].
+// Unmute implements [analysis.MuteService].
 func (w *Watcher) Unmute(ctx context.Context, id string) error {
-	found := entropy.EntropyMute{}
+	found := analysis.EntropyMute{}
 	if err := w.ask(ctx, func(e *engine) {
 		for _, m := range e.book.mutes {
 			if m.ID == id {
@@ -130,16 +132,16 @@ func (w *Watcher) Unmute(ctx context.Context, id string) error {
 	return w.recordMute(ctx, &found)
 }
 
-func (w *Watcher) recordMute(ctx context.Context, m *entropy.EntropyMute) error {
-	e, err := event(entropy.EntropyMuted, "system:analyzer", "muted:"+entropy.NewID(), w.conf.Now(), nil, m)
+func (w *Watcher) recordMute(ctx context.Context, m *analysis.EntropyMute) error {
+	e, err := event(analysis.EntropyMuted, "system:analyzer", "muted:"+entropy.NewID(), w.conf.Now(), nil, m)
 	if err != nil {
 		return err
 	}
 	return w.record(ctx, []entropy.Event{e})
 }
 
-// Mutes implements [entropy.MuteService].
-func (w *Watcher) Mutes(ctx context.Context) (all []entropy.EntropyMute, err error) {
-	err = w.ask(ctx, func(e *engine) { all = append([]entropy.EntropyMute{}, e.book.mutes...) })
+// Mutes implements [analysis.MuteService].
+func (w *Watcher) Mutes(ctx context.Context) (all []analysis.EntropyMute, err error) {
+	err = w.ask(ctx, func(e *engine) { all = append([]analysis.EntropyMute{}, e.book.mutes...) })
 	return all, err
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
@@ -41,7 +42,7 @@ func (o *Offline) Take(event json.RawMessage) {
 func (o *Offline) TakeOwn(event *entropy.Event) {
 	e := o.watcher.engine
 	o.now = event.TS
-	e.takeRow(&entropy.LedgerEntry{Row: e.row + 1, ReceivedAt: o.now, Origin: journalOrigin, Decoded: event})
+	e.takeRow(&analysis.LedgerEntry{Row: e.row + 1, ReceivedAt: o.now, Origin: journalOrigin, Decoded: event})
 	o.settle()
 }
 
@@ -87,7 +88,7 @@ func (e *engine) present(list []entropy.Deviation) []entropy.Deviation {
 
 func (o *Offline) row(origin string, event json.RawMessage) {
 	e := o.watcher.engine
-	e.takeRow(&entropy.LedgerEntry{Row: e.row + 1, ReceivedAt: o.now, Origin: origin, Event: event})
+	e.takeRow(&analysis.LedgerEntry{Row: e.row + 1, ReceivedAt: o.now, Origin: origin, Event: event})
 }
 
 // maxRecorded limits how many IDs of findings an Offline remembers.
@@ -115,7 +116,7 @@ func (o *Offline) settle() {
 }
 
 // Events implements [Ledger]. An offline analysis stores no events.
-func (o *Offline) Events(context.Context, entropy.LedgerFilter) (p entropy.LedgerPage, err error) {
+func (o *Offline) Events(context.Context, entropy.LedgerFilter) (p analysis.LedgerPage, err error) {
 	return p, nil
 }
 
@@ -132,7 +133,7 @@ func (o *Offline) Cursor(context.Context, string) (uint64, error) { return 0, ni
 func (o *Offline) SetCursor(context.Context, string, uint64) error { return nil }
 
 // Record implements [Ledger]. It processes the events immediately.
-func (o *Offline) Record(_ context.Context, _ time.Time, events []entropy.Observation, _ []entropy.DeadItem) (known []bool, ids []int64, err error) {
+func (o *Offline) Record(_ context.Context, _ time.Time, events []analysis.Observation, _ []analysis.DeadItem) (known []bool, ids []int64, err error) {
 	for i := range events {
 		o.row(Origin, events[i].Body)
 	}
@@ -145,7 +146,7 @@ func (o *Offline) Record(_ context.Context, _ time.Time, events []entropy.Observ
 func (o *Offline) KeepRaised(list *[]entropy.Deviation) { o.raised = list }
 
 func (o *Offline) noteRaised(e *entropy.Event) {
-	if o.raised == nil || e.Type != entropy.EntropyDeviation {
+	if o.raised == nil || e.Type != analysis.EntropyDeviation {
 		return
 	}
 	d := entropy.Deviation{ID: e.ID, EntityID: e.EntityID, CorrelationID: e.CorrelationID}

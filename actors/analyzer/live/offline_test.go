@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // proves E-5: an offline analysis finds the same deviations as the control plane. Muted deviations are kept but hidden,
@@ -35,8 +36,8 @@ func TestOfflineAndMutes(t *testing.T) {
 		}
 	}
 	shown(1)
-	muting := s.(entropy.MuteService)
-	m, err := muting.Mute(ctx, entropy.EntropyMute{Entity: "job:", From: day0.AddDate(0, 0, 30), Until: day0.AddDate(0, 0, 31), Repeat: entropy.MuteYearly, Reason: "move"})
+	muting := s.(analysis.MuteService)
+	m, err := muting.Mute(ctx, analysis.EntropyMute{Entity: "job:", From: day0.AddDate(0, 0, 30), Until: day0.AddDate(0, 0, 31), Repeat: analysis.MuteYearly, Reason: "move"})
 	if err != nil || m.ID == "" {
 		t.Fatalf("%+v, %v", m, err)
 	}
@@ -47,7 +48,7 @@ func TestOfflineAndMutes(t *testing.T) {
 	if all, err := muting.Mutes(ctx); err != nil || len(all) != 1 || all[0] != m {
 		t.Errorf("%+v, %v", all, err)
 	}
-	e, err := event(entropy.EntropyMuted, "system:analyzer", "muted", day0, nil, m)
+	e, err := event(analysis.EntropyMuted, "system:analyzer", "muted", day0, nil, m)
 	if err != nil {
 		t.Fatal(err)
 	}

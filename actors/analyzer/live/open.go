@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 )
@@ -88,7 +89,7 @@ func (b *book) restoreKept(kept []incident.Alarm) {
 }
 
 // markOpen makes a series' report agree with the open alarms. Its own fields describe only the tests of a window.
-func (e *engine) markOpen(s *entropy.EntropySeries, entity, step string, now time.Time) {
+func (e *engine) markOpen(s *analysis.EntropySeries, entity, step string, now time.Time) {
 	all := e.openAlarms(entropy.DeviationFilter{Entity: entity, Step: step}, now)
 	if n := len(all); n > 0 && !s.Open {
 		s.Open, s.Channel, s.Why = true, all[n-1].Channel, orEmpty(all[n-1].Why)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 	"github.com/entropy-fabric/entropy/internal/analysis/openrows"
 )
@@ -42,13 +43,13 @@ func newOpenRows() openRows {
 
 // apply follows one of the analyzer's own events.
 func (o openRows) apply(v *entropy.Event) {
-	var d entropy.DeviationAttrs
-	var r entropy.RecoveredAttrs
+	var d analysis.DeviationAttrs
+	var r analysis.RecoveredAttrs
 	switch source := v.Tags[openRowsTag]; {
 	case source == "":
-	case v.Type == entropy.EntropyDeviation && json.Unmarshal(v.Attrs, &d) == nil:
+	case v.Type == analysis.EntropyDeviation && json.Unmarshal(v.Attrs, &d) == nil:
 		o.reported[rowKey{v.EntityID, d.Step, v.CorrelationID, d.Window.From.UTC()}] = rowFinding{id: v.ID, source: source}
-	case v.Type == entropy.EntropyRecovered && json.Unmarshal(v.Attrs, &r) == nil:
+	case v.Type == analysis.EntropyRecovered && json.Unmarshal(v.Attrs, &r) == nil:
 		key := rowKey{v.EntityID, r.Step, v.CorrelationID, r.From.UTC()}
 		if delete(o.reported, key); r.How == analyzer.EndedAdopted {
 			o.reported[key] = rowFinding{source: source, adopted: true}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/openrows"
 )
 
@@ -46,7 +47,7 @@ func TestOverdueRowsOutlastRestarts(t *testing.T) {
 		}
 	}
 	raised := 0
-	for _, v := range s.all(t, entropy.EntropyDeviation) {
+	for _, v := range s.all(t, analysis.EntropyDeviation) {
 		if v.Tags[openRowsTag] != "" {
 			raised++
 		}

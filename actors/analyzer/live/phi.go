@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // phi tracks the system entropy over time. An event's expected surprisal, given the earlier events, is the entropy
@@ -97,10 +97,10 @@ func (r *ring) add(kind string, at time.Time, x amount) {
 }
 
 // points returns the newest n slots.
-func (r *ring) points(n int) []entropy.PhiPoint {
-	points := []entropy.PhiPoint{}
+func (r *ring) points(n int) []analysis.PhiPoint {
+	points := []analysis.PhiPoint{}
 	for _, s := range r.slots[max(0, len(r.slots)-n):] {
-		points = append(points, entropy.PhiPoint{At: r.begin(s.number), Phi: s.all.phi(), Events: s.all.events, Absent: s.all.absent})
+		points = append(points, analysis.PhiPoint{At: r.begin(s.number), Phi: s.all.phi(), Events: s.all.events, Absent: s.all.absent})
 	}
 	return points
 }
@@ -111,17 +111,17 @@ func (r *ring) begin(number int64) time.Time {
 
 // now returns the entropy of the last hour that had events, over all and by kind,
 // the most surprising first.
-func (p *phi) now() (all float64, kinds []entropy.KindEntropy) {
-	kinds = []entropy.KindEntropy{}
+func (p *phi) now() (all float64, kinds []analysis.KindEntropy) {
+	kinds = []analysis.KindEntropy{}
 	n := len(p.minutes.slots)
 	if n == 0 {
 		return 0, kinds
 	}
 	total, by := p.minutes.sum(p.minutes.slots[n-1].number-59, p.minutes.slots[n-1].number)
 	for kind, a := range by {
-		kinds = append(kinds, entropy.KindEntropy{Kind: kind, Phi: a.phi(), Events: a.events, Absent: a.absent})
+		kinds = append(kinds, analysis.KindEntropy{Kind: kind, Phi: a.phi(), Events: a.events, Absent: a.absent})
 	}
-	slices.SortFunc(kinds, func(a, b entropy.KindEntropy) int {
+	slices.SortFunc(kinds, func(a, b analysis.KindEntropy) int {
 		return cmp.Or(cmp.Compare(b.Phi, a.Phi), cmp.Compare(a.Kind, b.Kind))
 	})
 	return total.phi(), kinds
@@ -146,7 +146,7 @@ func (r *ring) sum(from, to int64) (total amount, kinds map[string]*amount) {
 // around compares the entropy in the periods before and after the given time. The touched argument lists the entity kinds
 // that an action affected; empty means all. It uses per-minute totals if the periods are short and those totals reach back
 // far enough, and otherwise hourly totals. The minute or hour that contains the time belongs to neither period.
-func (p *phi) around(touched []string, at time.Time, before, after time.Duration) entropy.EntropyEffect {
+func (p *phi) around(touched []string, at time.Time, before, after time.Duration) analysis.EntropyEffect {
 	r := &p.minutes
 	if len(r.slots) == 0 || at.Add(-before).Before(r.begin(r.slots[0].number)) || min(before, after) >= 12*time.Hour {
 		r = &p.hours
@@ -168,7 +168,7 @@ func (p *phi) around(touched []string, at time.Time, before, after time.Duration
 	moment := slotOf(at)
 	t0, c0 := span(min(slotOf(at.Add(-before)), moment-1), moment-1)
 	t1, c1 := span(moment+1, max(slotOf(at.Add(after)), moment+1))
-	e := entropy.EntropyEffect{Before: t0.phi(), After: t1.phi(), EventsBefore: t0.events, EventsAfter: t1.events,
+	e := analysis.EntropyEffect{Before: t0.phi(), After: t1.phi(), EventsBefore: t0.events, EventsAfter: t1.events,
 		ControlBefore: c0.phi(), ControlAfter: c1.phi(), ControlEventsBefore: c0.events, ControlEventsAfter: c1.events}
 	e.Change = e.After - e.Before
 	if c0.events > 0 && c1.events > 0 {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -107,7 +108,7 @@ func (s *plain) alarms(t *testing.T) (all []entropy.Deviation) {
 	}
 	site.settle()
 	site.stop()
-	for _, e := range site.all(t, entropy.EntropyDeviation) {
+	for _, e := range site.all(t, analysis.EntropyDeviation) {
 		before.noteRaised(&e)
 	}
 	slices.SortFunc(all, func(a, b entropy.Deviation) int { return a.At.Compare(b.At) })

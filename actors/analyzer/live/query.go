@@ -11,6 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/graph"
 	"github.com/entropy-fabric/entropy/actors/analyzer/sketch"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
@@ -23,7 +25,7 @@ type Stats struct {
 	Phi          float64
 	Problem      string
 	Silent       int // number of silent sources
-	Health       entropy.EntropyHealth
+	Health       analysis.EntropyHealth
 }
 
 // Stats returns the latest snapshot, without waiting for Run.
@@ -35,7 +37,7 @@ func (w *Watcher) Stats() Stats {
 
 // snapshot refreshes the statistics.
 func (w *Watcher) snapshot(ctx context.Context) {
-	st := Stats{State: entropy.EntropyRebuilding, Row: w.engine.row, Problem: w.problem, Health: w.engine.health()}
+	st := Stats{State: analysis.EntropyRebuilding, Row: w.engine.row, Problem: w.problem, Health: w.engine.health()}
 	if w.live {
 		st.State = entropy.EntropyLive
 	}
@@ -58,9 +60,9 @@ func (w *Watcher) snapshot(ctx context.Context) {
 	}
 }
 
-func (e *engine) health() entropy.EntropyHealth {
+func (e *engine) health() analysis.EntropyHealth {
 	h := e.analyzer.Health()
-	return entropy.EntropyHealth{Series: h.Series, Cases: h.Cases, Open: len(e.book.open),
+	return analysis.EntropyHealth{Series: h.Series, Cases: h.Cases, Open: len(e.book.open),
 		Evicted: h.Evicted, CasesCut: h.CasesCut, Events: e.events, Duplicates: h.Duplicates,
 		Skewed: h.Skewed + e.skewed, Reordered: h.Reordered, Unlearned: h.Unlearned,
 		Tests: h.Tests, Limit: analyzer.Finite(h.Limit), FalseAlarms: analyzer.Finite(h.Expected), Deviations: e.deviations, Predictions: e.predictions}
@@ -75,8 +77,8 @@ const (
 // Entropy implements [entropy.EntropyService].
 func (w *Watcher) Entropy(ctx context.Context, digest bool) (st entropy.EntropyStatus, err error) {
 	err = w.ask(ctx, func(e *engine) {
-		st = entropy.EntropyStatus{State: entropy.EntropyRebuilding, Row: e.row, Since: e.first, Problem: w.problem, Health: e.health(),
-			Minutes: e.phi.minutes.points(someMinutes), Hours: e.phi.hours.points(someHours), Sources: []entropy.EntropySource{}}
+		st = entropy.EntropyStatus{State: analysis.EntropyRebuilding, Row: e.row, Since: e.first, Problem: w.problem, Health: e.health(),
+			Minutes: e.phi.minutes.points(someMinutes), Hours: e.phi.hours.points(someHours), Sources: []analysis.EntropySource{}}
 		if w.live {
 			st.State = entropy.EntropyLive
 		}
@@ -86,7 +88,7 @@ func (w *Watcher) Entropy(ctx context.Context, digest bool) (st entropy.EntropyS
 		st.Phi, st.Kinds = e.phi.now()
 		for _, s := range e.order {
 			st.Sources = append(st.Sources,
-				entropy.EntropySource{System: s.system, Clock: s.clock(e.mark).UTC(), Heard: s.spoke.UTC(), Silent: s.silent(), LagMS: s.lag.Milliseconds()})
+				analysis.EntropySource{System: s.system, Clock: s.clock(e.mark).UTC(), Heard: s.spoke.UTC(), Silent: s.silent(), LagMS: s.lag.Milliseconds()})
 		}
 		if digest {
 			st.Digest = e.analyzer.Digest()
@@ -100,12 +102,12 @@ func (w *Watcher) Entropy(ctx context.Context, digest bool) (st entropy.EntropyS
 
 // Deviations implements [entropy.EntropyService]. A user gets only those of their own tenant.
 func (w *Watcher) Deviations(ctx context.Context, f entropy.DeviationFilter) (list []entropy.Deviation, err error) {
-	err = w.ask(ctx, func(e *engine) { list = e.present(e.book.listFor(entropy.PrincipalFrom(ctx).Within(), f)) })
+	err = w.ask(ctx, func(e *engine) { list = e.present(e.book.listFor(core.PrincipalFrom(ctx).Within(), f)) })
 	return list, err
 }
 
 // EntropyEffect implements [entropy.EntropyService].
-func (w *Watcher) EntropyEffect(ctx context.Context, q entropy.EffectQuery) (x entropy.EntropyEffect, err error) {
+func (w *Watcher) EntropyEffect(ctx context.Context, q analysis.EffectQuery) (x analysis.EntropyEffect, err error) {
 	for _, d := range []*time.Duration{&q.Before, &q.After} {
 		if *d == 0 {
 			*d = time.Hour
@@ -125,12 +127,12 @@ func (w *Watcher) EntropyEffect(ctx context.Context, q entropy.EffectQuery) (x e
 const longestSpan = 30 * 24 * time.Hour
 
 // Predict implements [entropy.EntropyService].
-func (w *Watcher) Predict(ctx context.Context, id string) (p entropy.EntropyPrediction, err error) {
+func (w *Watcher) Predict(ctx context.Context, id string) (p analysis.EntropyPrediction, err error) {
 	found := false
 	if err = w.ask(ctx, func(e *engine) {
 		var x analyzer.Prediction
 		if x, found = e.analyzer.Predict(id); found {
-			p = entropy.EntropyPrediction{Case: id, PredictedAttrs: prediction(x.Step, &x)}
+			p = analysis.EntropyPrediction{Case: id, PredictedAttrs: prediction(x.Step, &x)}
 		}
 	}); err == nil && !found {
 		err = entropy.Errorf(entropy.CodeNotFound, "no case %.80q is in progress", id).
@@ -140,7 +142,7 @@ func (w *Watcher) Predict(ctx context.Context, id string) (p entropy.EntropyPred
 }
 
 // EntropyGraph implements [entropy.EntropyService].
-func (w *Watcher) EntropyGraph(ctx context.Context, kind string, nodes, edges int) (entropy.EntropyGraph, error) {
+func (w *Watcher) EntropyGraph(ctx context.Context, kind string, nodes, edges int) (analysis.EntropyGraph, error) {
 	var g *graph.Graph
 	var kinds []string
 	if err := w.ask(ctx, func(e *engine) {
@@ -149,12 +151,12 @@ func (w *Watcher) EntropyGraph(ctx context.Context, kind string, nodes, edges in
 			kinds = e.analyzer.Kinds()
 		}
 	}); err != nil {
-		return entropy.EntropyGraph{}, err
+		return analysis.EntropyGraph{}, err
 	}
 	if g == nil {
-		return entropy.EntropyGraph{}, noCases(kind, kinds)
+		return analysis.EntropyGraph{}, noCases(kind, kinds)
 	}
-	return *graph.Bound(g, cmp.Or(nodes, entropy.DefaultGraphNodes), cmp.Or(edges, entropy.DefaultGraphEdges)), nil
+	return *graph.Bound(g, cmp.Or(nodes, analysis.DefaultGraphNodes), cmp.Or(edges, analysis.DefaultGraphEdges)), nil
 }
 
 // noCases returns the error for a kind without cases. Its hint lists the kinds that have some.
@@ -167,10 +169,10 @@ func noCases(kind string, kinds []string) error {
 }
 
 // EntropyCases implements [entropy.EntropyService].
-func (w *Watcher) EntropyCases(ctx context.Context, entity string, variants int) (x entropy.EntropyCases, err error) {
+func (w *Watcher) EntropyCases(ctx context.Context, entity string, variants int) (x analysis.EntropyCases, err error) {
 	known, kinds := false, []string(nil)
 	if err = w.ask(ctx, func(e *engine) {
-		if x, known = e.analyzer.Cases(entity, cmp.Or(variants, entropy.DefaultVariants)); !known {
+		if x, known = e.analyzer.Cases(entity, cmp.Or(variants, analysis.DefaultVariants)); !known {
 			kinds = e.analyzer.Kinds()
 		}
 	}); err == nil && !known {
@@ -180,13 +182,13 @@ func (w *Watcher) EntropyCases(ctx context.Context, entity string, variants int)
 }
 
 // EntropyDue implements [entropy.EntropyService].
-func (w *Watcher) EntropyDue(ctx context.Context, entity string) (due []entropy.EntropyDue, err error) {
-	err = w.ask(ctx, func(e *engine) { due = e.analyzer.Due(entity, e.mark, entropy.MaxDue) })
+func (w *Watcher) EntropyDue(ctx context.Context, entity string) (due []analysis.EntropyDue, err error) {
+	err = w.ask(ctx, func(e *engine) { due = e.analyzer.Due(entity, e.mark, analysis.MaxDue) })
 	return due, err
 }
 
 // EntropySeries implements [entropy.EntropyService].
-func (w *Watcher) EntropySeries(ctx context.Context, entity, step string) (s entropy.EntropySeries, err error) {
+func (w *Watcher) EntropySeries(ctx context.Context, entity, step string) (s analysis.EntropySeries, err error) {
 	found, steps := false, []string(nil)
 	if err = w.ask(ctx, func(e *engine) {
 		var v analyzer.View
@@ -223,24 +225,24 @@ func (w *Watcher) Adopt(ctx context.Context, entity, step, reason string) error 
 		}
 	}
 	now := w.conf.Now()
-	e, err := event(entropy.EntropyAdopted, entity, "adopted:"+entropy.NewID(), now, map[string]string{"step": step},
-		entropy.AdoptedAttrs{Step: step, By: entropy.PrincipalFrom(ctx).String(), Reason: reason})
+	e, err := event(analysis.EntropyAdopted, entity, "adopted:"+entropy.NewID(), now, map[string]string{"step": step},
+		analysis.AdoptedAttrs{Step: step, By: core.PrincipalFrom(ctx).String(), Reason: reason})
 	if err != nil {
 		return err
 	}
 	return w.record(ctx, []entropy.Event{e})
 }
 
-func seriesReport(v *analyzer.View) entropy.EntropySeries {
+func seriesReport(v *analyzer.View) analysis.EntropySeries {
 	r := &v.Result
-	s := entropy.EntropySeries{EntityID: v.Entity, Step: v.Step, N: analyzer.Finite(max(v.N, v.Ended)),
+	s := analysis.EntropySeries{EntityID: v.Entity, Step: v.Step, N: analyzer.Finite(max(v.N, v.Ended)),
 		Tested: v.Tested, Open: !v.Deviating.IsZero(), Channel: v.Channel,
-		Window: entropy.TimeWindow{From: v.From.UTC(), To: v.To.UTC()}, Buckets: []entropy.EntropyRange{},
+		Window: analysis.TimeWindow{From: v.From.UTC(), To: v.To.UTC()}, Buckets: []analysis.EntropyRange{},
 		Entropy: analyzer.Finite(r.Entropy), Normal: analyzer.Finite(r.Normal),
 		P50: r.Is.P50.Milliseconds(), P95: r.Is.P95.Milliseconds(), NormalP50: r.Was.P50.Milliseconds(), NormalP95: r.Was.P95.Milliseconds(),
 		JSDBits: analyzer.Finite(r.Divergence), P: analyzer.Finite(r.P), Why: []string{},
 		Examples: orEmpty(v.Cases()), Hours: append([]float64{}, v.Hours...), Recent: []float64{},
-		Next: analyzer.Gap(v.Next), Again: analyzer.Gap(v.Again), Outcomes: []entropy.OutcomeShare{}}
+		Next: analyzer.Gap(v.Next), Again: analyzer.Gap(v.Again), Outcomes: []analysis.OutcomeShare{}}
 	if s.Open || r.P < 0.01 {
 		s.Why = orEmpty(v.Why)
 	}
@@ -254,19 +256,19 @@ func seriesReport(v *analyzer.View) entropy.EntropySeries {
 			continue
 		}
 		from, to := sketch.Bounds(b)
-		s.Buckets = append(s.Buckets, entropy.EntropyRange{From: milliseconds(from), To: milliseconds(to), Now: now, Normal: analyzer.Finite(v.Normal[b])})
+		s.Buckets = append(s.Buckets, analysis.EntropyRange{From: milliseconds(from), To: milliseconds(to), Now: now, Normal: analyzer.Finite(v.Normal[b])})
 	}
 	for _, x := range v.Recent {
 		s.Recent = append(s.Recent, analyzer.Finite(float64(x.Excess)))
 	}
-	s.Over, s.Span, s.Valued = []entropy.SeriesPoint{}, v.TraceWidth.Seconds(), v.Valued
+	s.Over, s.Span, s.Valued = []analysis.SeriesPoint{}, v.TraceWidth.Seconds(), v.Valued
 	for _, p := range v.Trace {
-		s.Over = append(s.Over, entropy.SeriesPoint{At: p.At, N: p.N, Mean: analyzer.Finite(p.Mean), Max: analyzer.Finite(p.Max)})
+		s.Over = append(s.Over, analysis.SeriesPoint{At: p.At, N: p.N, Mean: analyzer.Finite(p.Mean), Max: analyzer.Finite(p.Max)})
 	}
 	for word, n := range v.Outcomes {
-		s.Outcomes = append(s.Outcomes, entropy.OutcomeShare{Outcome: word, Normal: analyzer.Finite(n[0]), Now: n[1]})
+		s.Outcomes = append(s.Outcomes, analysis.OutcomeShare{Outcome: word, Normal: analyzer.Finite(n[0]), Now: n[1]})
 	}
-	slices.SortFunc(s.Outcomes, func(a, b entropy.OutcomeShare) int {
+	slices.SortFunc(s.Outcomes, func(a, b analysis.OutcomeShare) int {
 		return cmp.Or(cmp.Compare(b.Normal, a.Normal), cmp.Compare(a.Outcome, b.Outcome))
 	})
 	return s

@@ -7,6 +7,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/own"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // subject holds the tenant, job and series that a deviation concerns, taken from its event's tags.
@@ -21,8 +23,8 @@ type subject struct {
 func subjectOf(e *entropy.Event) subject {
 	s := subject{tenant: e.Tags["tenant"], job: e.Tags["job"]}
 	if name := e.Tags["name"]; name != "" {
-		s.series = entropy.Entity(own.Jobs, name)
-	} else if entropy.IsPeerChannel(e.Tags["channel"]) {
+		s.series = core.Entity(own.Jobs, name)
+	} else if analysis.IsPeerChannel(e.Tags["channel"]) {
 		s.series = e.EntityID
 	}
 	return s
@@ -74,8 +76,8 @@ func (w *Watcher) Muted(ctx context.Context, alarms []entropy.Event) (map[string
 
 // markMuted returns v, an event from package peers. If v is a deviation that a mute covers, its Muted attribute is set.
 func (b *book) markMuted(v entropy.Event) entropy.Event {
-	var d entropy.DeviationAttrs
-	if v.Type != entropy.EntropyDeviation || json.Unmarshal(v.Attrs, &d) != nil || !b.covers(v.EntityID, d.Step, subjectOf(&v), d.At) {
+	var d analysis.DeviationAttrs
+	if v.Type != analysis.EntropyDeviation || json.Unmarshal(v.Attrs, &d) != nil || !b.covers(v.EntityID, d.Step, subjectOf(&v), d.At) {
 		return v
 	}
 	d.Muted = true

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 )
 
@@ -91,7 +92,7 @@ func (w *Watcher) reanalyses(ctx context.Context) (all []reanalysis, err error) 
 
 // markReanalyzed tags a finding that repeats a withdrawn one.
 func (e *engine) markReanalyzed(v *entropy.Event) {
-	for i := 0; v.Type == entropy.EntropyDeviation && i < len(e.reanalyses); i++ {
+	for i := 0; v.Type == analysis.EntropyDeviation && i < len(e.reanalyses); i++ {
 		e.reanalyses[i].Attrs.MarkRepeat(v, e.reanalyses[i].TS)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 )
 
@@ -19,7 +20,7 @@ func TestASourceIsStillWatchedAfterItsImportsMove(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.engine.takeRow(&entropy.LedgerEntry{Origin: imports.Origin, ReceivedAt: now, Decoded: &audit})
+	r.engine.takeRow(&analysis.LedgerEntry{Origin: imports.Origin, ReceivedAt: now, Decoded: &audit})
 	r.ledger.put(t, now, moved...)
 	r.wantSilences("a day later", now.Add(25*time.Hour), 0, 0)
 	r.wantSilences("days later", now.Add(5*day), 1, 1)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -49,7 +51,7 @@ func (s *shortJobs) grant(after time.Duration) {
 func (s *shortJobs) start() {
 	s.submit()
 	s.grant(time.Millisecond)
-	s.event(time.Millisecond, entropy.JobStarted, `{}`)
+	s.event(time.Millisecond, jobs.JobStarted, `{}`)
 }
 
 func (s *shortJobs) run(n int, end string) {
@@ -73,7 +75,7 @@ func (s *shortJobs) found(channel string) []entropy.Deviation {
 		}
 	}
 	again.tick(s.at)
-	ids := func(r *rig) []string { return slices.Sorted(maps.Keys(r.ledger.all(s.t, entropy.EntropyDeviation))) }
+	ids := func(r *rig) []string { return slices.Sorted(maps.Keys(r.ledger.all(s.t, analysis.EntropyDeviation))) }
 	if got, want := ids(again), ids(s.rig); !slices.Equal(got, want) {
 		s.t.Errorf("a replay finds %v, want %v", got, want)
 	}
@@ -95,12 +97,12 @@ func TestShortJobsAreObservedOnce(t *testing.T) {
 // A sleeping actor is not late, however quickly the jobs of its name have ended so far.
 func TestASleepingActorIsNotMissed(t *testing.T) {
 	s := newShortJobs(t)
-	s.run(1, entropy.JobSlept)
+	s.run(1, jobs.JobSlept)
 	for _, sleep := range []time.Duration{time.Second, time.Second, time.Hour} {
-		s.event(sleep, entropy.JobEligible, `{}`)
+		s.event(sleep, jobs.JobEligible, `{}`)
 		s.grant(time.Millisecond)
-		s.event(time.Millisecond, entropy.JobStarted, `{}`)
-		s.event(50*time.Millisecond, entropy.JobSlept, `{}`)
+		s.event(time.Millisecond, jobs.JobStarted, `{}`)
+		s.event(50*time.Millisecond, jobs.JobSlept, `{}`)
 	}
 	if found := s.found(analyzer.Missing); len(found) > 0 {
 		t.Errorf("found %+v", found)
@@ -145,7 +147,7 @@ func TestGrantsMayWaitAndReturn(t *testing.T) {
 			s.event(time.Second, entropy.JobReleased, `{"assignment_id":"a","worker_id":"w","cause":"returned"}`)
 			s.grant(time.Duration(i) * time.Second)
 		}
-		s.event(4*time.Second, entropy.JobStarted, `{}`)
+		s.event(4*time.Second, jobs.JobStarted, `{}`)
 		s.event(50*time.Millisecond, entropy.JobSucceeded, `{}`)
 	}
 	if found := s.found(""); len(found) > 0 {
@@ -180,7 +182,7 @@ func TestAlarmsNameTheirTenantAndWorker(t *testing.T) {
 			s.last++
 			s.event(time.Second, entropy.JobSubmitted, fmt.Sprintf(`{"spec":{"name":"short","tenant":%q},"number":%d}`, tenants[i%len(tenants)], s.last))
 			s.grant(time.Millisecond)
-			s.event(time.Millisecond, entropy.JobStarted, `{}`)
+			s.event(time.Millisecond, jobs.JobStarted, `{}`)
 			s.event(50*time.Millisecond, entropy.JobFailed, `{"reason":"exit"}`)
 		}
 		found := s.found(analyzer.Outcome)
@@ -190,7 +192,7 @@ func TestAlarmsNameTheirTenantAndWorker(t *testing.T) {
 		if why := fmt.Sprint(found[0].Why); strings.Contains(why, "all tenants' jobs") != (len(tenants) > 1) {
 			t.Errorf("jobs of %q: %s", tenants, why)
 		}
-		if tags := s.ledger.all(t, entropy.EntropyDeviation)[found[0].ID].Tags; tags["tenant"] != want || tags["worker"] != "w" {
+		if tags := s.ledger.all(t, analysis.EntropyDeviation)[found[0].ID].Tags; tags["tenant"] != want || tags["worker"] != "w" {
 			t.Errorf("jobs of %q: tags %v", tenants, tags)
 		}
 		for _, tenant := range []string{"a", "b", "default"} {
@@ -210,7 +212,7 @@ func TestAnotherTenantsSuccessesAreNoRecovery(t *testing.T) {
 				s.last++
 				s.event(time.Second, entropy.JobSubmitted, fmt.Sprintf(`{"spec":{"name":"short","tenant":%q},"number":%d}`, tenant, s.last))
 				s.grant(time.Millisecond)
-				s.event(time.Millisecond, entropy.JobStarted, `{}`)
+				s.event(time.Millisecond, jobs.JobStarted, `{}`)
 				s.event(50*time.Millisecond, end, attrs)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/shell"
@@ -174,7 +175,7 @@ func (e *engine) excuseSilences(now time.Time) {
 }
 
 // sourceAlarms returns the status alarms about the silent sources that are not muted.
-func (e *engine) sourceAlarms() (all []entropy.Alarm) {
+func (e *engine) sourceAlarms() (all []service.Alarm) {
 	for _, s := range e.order {
 		if s.silent() && !s.habits.muted(later(e.mark, e.received)) {
 			a := alarms.New(alarms.SourceSilent, s.system, "source %s has been silent since %s", s.system, s.silence.alarm.UTC().Format(time.RFC3339))
@@ -186,7 +187,7 @@ func (e *engine) sourceAlarms() (all []entropy.Alarm) {
 }
 
 // SourceAlarms returns an alarm for each silent source that is not muted, without waiting for Run.
-func (w *Watcher) SourceAlarms() []entropy.Alarm {
+func (w *Watcher) SourceAlarms() []service.Alarm {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clone(w.silent)

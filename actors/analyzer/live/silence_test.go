@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/analysis/recall"
 )
@@ -40,7 +41,7 @@ func (r *rig) rebuild(now time.Time) {
 	}
 	r.engine = e
 	e.resume()
-	r.note(entropy.EntropyStarted, "system:analyzer", now, struct{}{})
+	r.note(analysis.EntropyStarted, "system:analyzer", now, struct{}{})
 }
 
 func (r *rig) note(typ, entity string, now time.Time, attrs any) {
@@ -75,7 +76,7 @@ func TestASilentSource(t *testing.T) {
 			t.Errorf("%+v", d)
 		}
 	}
-	r.note(entropy.EntropyAdopted, "source:nas", at.Add(2*day), entropy.AdoptedAttrs{Step: incident.SilentStep})
+	r.note(analysis.EntropyAdopted, "source:nas", at.Add(2*day), analysis.AdoptedAttrs{Step: incident.SilentStep})
 	r.wantSilences("retired", at.Add(3*day), 2, 0)
 	r.rebuild(at.Add(3 * day))
 	r.wantSilences("retired, after a restart", at.Add(4*day), 2, 0)
@@ -109,7 +110,7 @@ func TestOldEventsHideNoSilence(t *testing.T) {
 func TestAMutePostponesASilence(t *testing.T) {
 	r := newRig(t, settings())
 	at := r.hourly(day0, 48)
-	r.note(entropy.EntropyMuted, "system:analyzer", at, entropy.EntropyMute{ID: "m", Entity: "source:nas", From: at, Until: at.Add(day)})
+	r.note(analysis.EntropyMuted, "system:analyzer", at, analysis.EntropyMute{ID: "m", Entity: "source:nas", From: at, Until: at.Add(day)})
 	r.wantSilences("just after it", at.Add(day+time.Hour), 0, 0)
 	r.wantSilences("later", at.Add(day+4*time.Hour), 1, 1)
 }

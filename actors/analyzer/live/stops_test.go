@@ -8,6 +8,10 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // journal records one of Entropy's own events after a pause.
@@ -17,7 +21,7 @@ func (s *site) journal(after time.Duration, entity, typ, attrs string) {
 	e.Type, e.Tags, e.Attrs = typ, nil, []byte(attrs)
 	body, err := e.Encode()
 	if err == nil {
-		_, _, err = s.Record(s.t.Context(), at, []entropy.Observation{{Event: e, Body: body, Origin: journalOrigin}}, nil)
+		_, _, err = s.Record(s.t.Context(), at, []analysis.Observation{{Event: e, Body: body, Origin: journalOrigin}}, nil)
 	}
 	if err != nil {
 		s.t.Fatal(err)
@@ -46,27 +50,27 @@ func (s *site) idle(d time.Duration) (open, all int) {
 
 func (s *site) fire(n int, every time.Duration) {
 	for range n {
-		s.journal(every, "schedule:s", entropy.ScheduleFired, `{}`)
+		s.journal(every, "schedule:s", schedules.ScheduleFired, `{}`)
 	}
 }
 
 // proves E-5: a schedule is missing only while it should fire, also after a restart that knows the stop only from the history.
 func TestStoppedSchedulesAreNotMissing(t *testing.T) {
-	const pause, resume, fire, wait = entropy.SchedulePaused, entropy.ScheduleResumed, entropy.ScheduleFired, "wait"
+	const pause, resume, fire, wait = schedules.SchedulePaused, schedules.ScheduleResumed, schedules.ScheduleFired, "wait"
 	for name, tt := range map[string]struct {
 		steps        []string
 		open, raised bool
 	}{
 		"it stops":                 {nil, true, true},
 		"paused":                   {[]string{pause}, false, false},
-		"deleted":                  {[]string{entropy.ScheduleDeleted}, false, false},
+		"deleted":                  {[]string{schedules.ScheduleDeleted}, false, false},
 		"paused after the alarm":   {[]string{wait, pause}, false, true},
-		"deleted after the alarm":  {[]string{wait, entropy.ScheduleDeleted}, false, true},
+		"deleted after the alarm":  {[]string{wait, schedules.ScheduleDeleted}, false, true},
 		"fired during its pause":   {[]string{pause, fire}, false, false},
 		"resumed, but never fires": {[]string{pause, wait, resume}, true, true},
 		"resumed, and stops later": {[]string{pause, wait, resume, fire, fire}, true, true},
 		"given other times":        {[]string{"retime"}, false, false},
-		"given another job":        {[]string{entropy.ScheduleUpdated}, true, true},
+		"given another job":        {[]string{schedules.ScheduleUpdated}, true, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t)
@@ -77,7 +81,7 @@ func TestStoppedSchedulesAreNotMissing(t *testing.T) {
 				case wait:
 					s.idle(12 * time.Hour)
 				case "retime":
-					s.journal(time.Minute, "schedule:s", entropy.ScheduleUpdated, `{"mark":"2026-01-01T00:00:00Z"}`)
+					s.journal(time.Minute, "schedule:s", schedules.ScheduleUpdated, `{"mark":"2026-01-01T00:00:00Z"}`)
 				default:
 					s.journal(50*time.Minute, "schedule:s", typ, `{}`)
 				}
@@ -97,12 +101,12 @@ func TestUpgradeEndsTheAlarmOfAPausedSchedule(t *testing.T) {
 	s := newSite(t)
 	s.fire(60, time.Hour)
 	from := s.now()
-	s.journal(time.Minute, "schedule:s", entropy.SchedulePaused, `{}`)
+	s.journal(time.Minute, "schedule:s", schedules.SchedulePaused, `{}`)
 	s.restart()
 	s.idle(6 * time.Hour)
 	v, err := deviationEvent(&analyzer.Deviation{Entity: "schedule:s", Step: "fired", Channel: analyzer.Missing, From: from, At: s.now(), Bounded: true}, "", false, nil)
 	body, _ := v.Encode()
-	if _, _, err2 := s.Record(t.Context(), s.now(), []entropy.Observation{{Event: v, Body: body, Origin: Origin}}, nil); err != nil || err2 != nil {
+	if _, _, err2 := s.Record(t.Context(), s.now(), []analysis.Observation{{Event: v, Body: body, Origin: Origin}}, nil); err != nil || err2 != nil {
 		t.Fatal(err, err2)
 	}
 	s.settle()
@@ -130,9 +134,9 @@ func TestReplayOfALongQueueRemembersOnlyTheNewestCases(t *testing.T) {
 func TestDeliberateStopsAreNotMissing(t *testing.T) {
 	const pending, submit = `{"spec":{"name":"j","queue":"q"},"state":"pending"}`, entropy.JobSubmitted
 	type event struct{ typ, attrs string }
-	run := []event{{entropy.JobAssigned, `{"assignment_id":"a","worker_id":"w"}`}, {entropy.JobStarted, `{}`}}
+	run := []event{{entropy.JobAssigned, `{"assignment_id":"a","worker_id":"w"}`}, {jobs.JobStarted, `{}`}}
 	again := func(typ string) []event {
-		return append(append(append([]event{{submit, pending}}, run...), event{typ, `{}`}, event{entropy.JobRequeued, `{}`}), run...)
+		return append(append(append([]event{{submit, pending}}, run...), event{typ, `{}`}, event{jobs.JobRequeued, `{}`}), run...)
 	}
 	for name, tt := range map[string]struct {
 		kind    string
@@ -140,26 +144,26 @@ func TestDeliberateStopsAreNotMissing(t *testing.T) {
 		last    []event // nil means the first usual one
 		missing bool
 	}{
-		"a lost worker":    {"worker", []event{{entropy.WorkerWentLost, `{}`}, {entropy.WorkerReturned, `{}`}}, nil, true},
-		"a drained worker": {"worker", []event{{entropy.WorkerDrained, `{}`}, {entropy.WorkerResumed, `{}`}}, nil, false},
-		"a stopped worker": {"worker", []event{{entropy.WorkerDeparted, `{}`}, {entropy.WorkerRegistered, `{}`}}, nil, false},
-		"a waiting job":    {"job", again(entropy.JobAttemptFailed), nil, true},
-		"a delayed job":    {"job", again(entropy.JobAttemptFailed), []event{{submit, `{"spec":{"name":"j"},"state":"scheduled"}`}}, false},
-		"a snoozed job":    {"job", again(entropy.JobSnoozed), again(entropy.JobSnoozed)[:4], false},
-		"a job that was held while it ran": {"job", again(entropy.JobAttemptFailed),
-			[]event{{submit, pending}, run[0], run[1], {entropy.JobHeld, `{}`}, {entropy.JobAttemptFailed, `{}`}}, false},
-		"a paused queue": {"job", again(entropy.JobAttemptFailed),
-			[]event{{entropy.PolicyChanged, `{"policy":{"queues":{"q":{"paused":true}}}}`}, {submit, pending}}, false},
+		"a lost worker":    {"worker", []event{{jobs.WorkerWentLost, `{}`}, {jobs.WorkerReturned, `{}`}}, nil, true},
+		"a drained worker": {"worker", []event{{jobs.WorkerDrained, `{}`}, {jobs.WorkerResumed, `{}`}}, nil, false},
+		"a stopped worker": {"worker", []event{{jobs.WorkerDeparted, `{}`}, {jobs.WorkerRegistered, `{}`}}, nil, false},
+		"a waiting job":    {"job", again(jobs.JobAttemptFailed), nil, true},
+		"a delayed job":    {"job", again(jobs.JobAttemptFailed), []event{{submit, `{"spec":{"name":"j"},"state":"scheduled"}`}}, false},
+		"a snoozed job":    {"job", again(jobs.JobSnoozed), again(jobs.JobSnoozed)[:4], false},
+		"a job that was held while it ran": {"job", again(jobs.JobAttemptFailed),
+			[]event{{submit, pending}, run[0], run[1], {jobs.JobHeld, `{}`}, {jobs.JobAttemptFailed, `{}`}}, false},
+		"a paused queue": {"job", again(jobs.JobAttemptFailed),
+			[]event{{service.PolicyChanged, `{"policy":{"queues":{"q":{"paused":true}}}}`}, {submit, pending}}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t)
 			tell := func(n int, events ...event) {
 				for _, e := range events {
 					entity, after := "worker:w", time.Minute
-					if e.typ == entropy.JobHeld { // it is no step
+					if e.typ == jobs.JobHeld { // it is no step
 						after = 0
 					}
-					if e.typ == entropy.PolicyChanged {
+					if e.typ == service.PolicyChanged {
 						entity = "policy:scheduling"
 					} else if tt.kind == "job" {
 						entity = fmt.Sprint("job:", n)

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -42,7 +44,7 @@ type Watcher struct {
 
 	mu     sync.Mutex
 	stats  Stats
-	silent []entropy.Alarm
+	silent []service.Alarm
 }
 
 // CursorName is the name of the ledger cursor up to which findings have been recorded.
@@ -57,9 +59,9 @@ func Open(ctx context.Context, c Config) (*Watcher, error) {
 	c = c.withDefaults()
 	w := &Watcher{conf: c, engine: newEngine(c), asks: make(chan func()), ended: make(chan struct{}), log: c.Logger,
 		pace: usualPace, changes: make(chan func()), engines: make(chan rebuilt, 1)}
-	w.stats.State = entropy.EntropyRebuilding
+	w.stats.State = analysis.EntropyRebuilding
 	now := c.Now()
-	e, err := event(entropy.EntropyStarted,
+	e, err := event(analysis.EntropyStarted,
 		"system:analyzer", fmt.Sprintf("started:%s:%s", now.UTC().Format(time.RFC3339Nano), entropy.NewID()), now, nil, struct{}{})
 	if err == nil {
 		err = w.record(ctx, []entropy.Event{e})
@@ -87,7 +89,7 @@ func (w *Watcher) follow(ctx context.Context) {
 	w.loggedAt = w.conf.Now()
 	for ctx.Err() == nil {
 		changed := w.conf.Ledger.Changed() // subscribe before reading, so that no commit is missed
-		var page entropy.LedgerPage
+		var page analysis.LedgerPage
 		w.retry(ctx, "read the ledger", func(ctx context.Context) (err error) {
 			page, err = w.pages.next(ctx, w.conf.Ledger, w.engine.row)
 			return err
@@ -164,7 +166,7 @@ func (w *Watcher) restoreOld(ctx context.Context, e *engine, before uint64) erro
 		e.book.restoreKept(w.conf.Kept())
 	}
 	defer e.book.trim(0)
-	q := entropy.LedgerFilter{Types: []string{entropy.EntropyPhi, entropy.EntropyMuted, entropy.EntropyDeviation, entropy.EntropyRecovered}, Limit: pageRows}
+	q := entropy.LedgerFilter{Types: []string{analysis.EntropyPhi, analysis.EntropyMuted, analysis.EntropyDeviation, analysis.EntropyRecovered}, Limit: pageRows}
 	for q.After < before {
 		page, err := w.conf.Ledger.Events(ctx, q)
 		if err != nil {
@@ -188,7 +190,7 @@ func (e *engine) restore(raw []byte, received time.Time) {
 	var v entropy.Event
 	switch {
 	case json.Unmarshal(raw, &v) != nil:
-	case v.Type == entropy.EntropyPhi:
+	case v.Type == analysis.EntropyPhi:
 		e.phi.restore(raw)
 	default:
 		e.book.apply(&v, received)
@@ -198,7 +200,7 @@ func (e *engine) restore(raw []byte, received time.Time) {
 // restore adds the hour recorded in an entropy.phi event.
 func (p *phi) restore(raw []byte) {
 	var e entropy.Event
-	var attrs entropy.PhiAttrs
+	var attrs analysis.PhiAttrs
 	if json.Unmarshal(raw, &e) != nil || json.Unmarshal(e.Attrs, &attrs) != nil {
 		return
 	}
@@ -237,13 +239,13 @@ func (w *Watcher) flush(ctx context.Context, idle bool) {
 
 // record writes events to the ledger and logs the new alarms.
 func (w *Watcher) record(ctx context.Context, events []entropy.Event) error {
-	obs := make([]entropy.Observation, len(events))
+	obs := make([]analysis.Observation, len(events))
 	for i := range events {
 		body, err := json.Marshal(&events[i])
 		if err != nil {
 			return err
 		}
-		obs[i] = entropy.Observation{Event: events[i], Body: body, Origin: Origin}
+		obs[i] = analysis.Observation{Event: events[i], Body: body, Origin: Origin}
 	}
 	known, _, err := w.conf.Ledger.Record(ctx, w.conf.Now(), obs, nil)
 	for i := range known {
@@ -256,8 +258,8 @@ func (w *Watcher) record(ctx context.Context, events []entropy.Event) error {
 
 // logAlarm logs an event if it is a current alarm. Those about imported history are not logged.
 func (w *Watcher) logAlarm(e *entropy.Event) {
-	var d entropy.DeviationAttrs
-	if e.Type == entropy.EntropyDeviation && w.conf.Now().Sub(e.TS) < time.Hour && json.Unmarshal(e.Attrs, &d) == nil && d.Bounded && !d.Muted {
+	var d analysis.DeviationAttrs
+	if e.Type == analysis.EntropyDeviation && w.conf.Now().Sub(e.TS) < time.Hour && json.Unmarshal(e.Attrs, &d) == nil && d.Bounded && !d.Muted {
 		w.log.Warn("alarm", "entity", e.EntityID, "step", d.Step, "channel", d.Channel, "why", strings.Join(d.Why, "; "))
 	}
 }
@@ -338,12 +340,12 @@ type reader struct {
 
 // read is the result of reading a page.
 type read struct {
-	page entropy.LedgerPage
+	page analysis.LedgerPage
 	err  error
 }
 
 // next returns the page that follows the given row.
-func (r *reader) next(ctx context.Context, l Ledger, after uint64) (entropy.LedgerPage, error) {
+func (r *reader) next(ctx context.Context, l Ledger, after uint64) (analysis.LedgerPage, error) {
 	got := read{}
 	if ahead := r.ahead; ahead != nil {
 		got, r.ahead = <-ahead, nil

@@ -14,6 +14,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -98,7 +100,7 @@ func TestTheLedgerIsFull(t *testing.T) {
 		}
 	}
 	m.mu.Unlock()
-	found := m.all(t, entropy.EntropyDeviation)
+	found := m.all(t, analysis.EntropyDeviation)
 	if len(found) == 0 {
 		t.Fatal("nothing was found")
 	}
@@ -120,7 +122,7 @@ func TestTheLedgerIsFull(t *testing.T) {
 	if err != nil || after.Digest != before.Digest || after.Health.Series != before.Health.Series {
 		t.Errorf("after a restart it knows something else: %v\n%+v\n%+v", err, before.Health, after.Health)
 	}
-	if again := m.all(t, entropy.EntropyDeviation); len(again) != len(found) {
+	if again := m.all(t, analysis.EntropyDeviation); len(again) != len(found) {
 		t.Errorf("%d deviations after a restart, %d before", len(again), len(found))
 	}
 }
@@ -146,7 +148,7 @@ func TestManyEntities(t *testing.T) {
 		row++
 		at := day0.Add(time.Duration(i) * time.Millisecond)
 		body := fmt.Appendf(nil, `{"id":"e%d","ts":%q,"event_type":"seen","entity_id":"thing:%d","source":{"system":"s"},"attrs":{"latency_ms":%d},"schema":1}`, i, at.Format(time.RFC3339Nano), i, i%1000)
-		w.engine.takeRow(&entropy.LedgerEntry{Row: row, ReceivedAt: at, Origin: "http:x", Event: body})
+		w.engine.takeRow(&analysis.LedgerEntry{Row: row, ReceivedAt: at, Origin: "http:x", Event: body})
 		if i%100_000 == 0 {
 			w.snapshot(t.Context())
 		}
@@ -188,7 +190,7 @@ func TestPredictionsAreBounded(t *testing.T) {
 		r := newRig(t, c)
 		r.ledger.put(t, day0.AddDate(0, 1, 0), orders("shop", 3, day0, 24*time.Hour, stat.NewRand(1))...)
 		r.drain(day0.AddDate(0, 1, 0))
-		if n := len(r.ledger.all(t, entropy.EntropyPredicted)); n < want[0] || n > want[1] {
+		if n := len(r.ledger.all(t, analysis.EntropyPredicted)); n < want[0] || n > want[1] {
 			t.Errorf("%s: %d predictions, want %d to %d", predict, n, want[0], want[1])
 		}
 	}
@@ -222,7 +224,7 @@ func TestPhi(t *testing.T) {
 	if down.Change > -1 {
 		t.Errorf("when it ends: %+v", down)
 	}
-	hours := r.ledger.all(t, entropy.EntropyPhi)
+	hours := r.ledger.all(t, analysis.EntropyPhi)
 	if len(hours) < 70 || len(hours) > 73 {
 		t.Errorf("%d hours were written down", len(hours))
 	}
@@ -244,11 +246,11 @@ func TestPhi(t *testing.T) {
 // BenchmarkTake measures the processing of one ledger event, including decoding it.
 func BenchmarkTake(b *testing.B) {
 	events := orders("shop", 50, day0, 7*24*time.Hour, stat.NewRand(1))
-	rows := make([]entropy.LedgerEntry, len(events))
+	rows := make([]analysis.LedgerEntry, len(events))
 	for i, e := range events {
 		body := fmt.Appendf(nil, `{"id":%q,"ts":%q,"event_type":"step.completed","entity_id":%q,"correlation_id":%q,"source":{"system":"shop"},"tags":{"step":%q},"attrs":{"latency_ms":%d},"schema":1}`,
 			e.ID, e.TS.Format(time.RFC3339Nano), e.EntityID, e.CorrelationID, e.Tags["step"], i%1000)
-		rows[i] = entropy.LedgerEntry{Row: uint64(i + 1), ReceivedAt: e.TS.Add(time.Second), Origin: "http:x", Event: body}
+		rows[i] = analysis.LedgerEntry{Row: uint64(i + 1), ReceivedAt: e.TS.Add(time.Second), Origin: "http:x", Event: body}
 	}
 	var e *engine
 	b.ReportAllocs()
@@ -270,7 +272,7 @@ func BenchmarkJob(b *testing.B) {
 	events := []entropy.Event{
 		{Type: entropy.JobSubmitted, Attrs: []byte(`{"spec":{"name":"build","command":["make","all"],"queue":"q","retry":{"max_attempts":3}},"state":"pending","principal":"admin:x"}`)},
 		{Type: entropy.JobAssigned, Attrs: []byte(`{"attempt":1,"assignment_id":"a1","worker_id":"w","ttl":"15s"}`)},
-		{Type: entropy.JobStarted, Attrs: []byte(`{"assignment_id":"a1"}`)},
+		{Type: jobs.JobStarted, Attrs: []byte(`{"assignment_id":"a1"}`)},
 		{Type: entropy.JobSucceeded, Attrs: []byte(`{"assignment_id":"a1","exit_code":0,"usage":{}}`)},
 	}
 	at := day0
@@ -280,7 +282,7 @@ func BenchmarkJob(b *testing.B) {
 		for n := range events {
 			at = at.Add(10 * time.Millisecond)
 			events[n].EntityID, events[n].TS = job, at
-			e.takeRow(&entropy.LedgerEntry{Row: e.row + 1, ReceivedAt: at, Origin: journalOrigin, Decoded: &events[n]})
+			e.takeRow(&analysis.LedgerEntry{Row: e.row + 1, ReceivedAt: at, Origin: journalOrigin, Decoded: &events[n]})
 			e.out = nil
 		}
 	}

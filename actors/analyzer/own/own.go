@@ -23,7 +23,11 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
@@ -90,7 +94,7 @@ type names struct{ name, queue, worker string }
 // entityLike returns the entity ID for kind and id, reusing *last if it matches. *last must be of the same kind.
 func entityLike(last *string, kind, id string) string {
 	if *last == "" || (*last)[len(kind)+1:] != id {
-		*last = entropy.Entity(kind, id)
+		*last = core.Entity(kind, id)
 	}
 	return *last
 }
@@ -120,13 +124,13 @@ func (m *Mapper) Append(all []analyzer.Observation, e *entropy.Event) []analyzer
 	switch kind {
 	case entropy.KindJob:
 		all = m.job(all, e, id)
-	case entropy.KindAction:
+	case actions.KindAction:
 		all = append(all, m.action(e, id)...)
-	case entropy.KindWorker:
+	case core.KindWorker:
 		all = worker(all, e, id)
-	case entropy.KindSchedule:
+	case schedules.KindSchedule:
 		all = m.schedule(all, e)
-	case entropy.KindPolicy:
+	case service.KindPolicy:
 		m.notePausedQueues(e)
 	}
 	for i := first; i < len(all); i++ {
@@ -140,11 +144,11 @@ func tail(typ string) string { return typ[strings.LastIndexByte(typ, '.')+1:] }
 
 // unordered lists the job events that are not lifecycle steps, such as user requests and informational records.
 var unordered = map[string]bool{
-	entropy.JobHeld: true, entropy.JobUnheld: true, entropy.JobReprioritized: true, entropy.JobCancelRequested: true, entropy.JobPreemptRequested: true,
-	entropy.JobCheckpointed: true, entropy.JobCheckpointRefused: true, entropy.JobEvidence: true, entropy.JobUnblocked: true, entropy.JobLateFailure: true,
-	entropy.JobRefunded: true, entropy.JobFilesDeleted: true,
-	entropy.JobMessageReceived: true, entropy.JobMessageReplied: true, entropy.JobMessagesDone: true, entropy.JobSignalRequested: true,
-	entropy.JobMessagesRead: true, entropy.JobMessageDelayed: true, entropy.JobStateSaved: true, entropy.JobChildrenClaimed: true,
+	jobs.JobHeld: true, jobs.JobUnheld: true, jobs.JobReprioritized: true, jobs.JobCancelRequested: true, jobs.JobPreemptRequested: true,
+	jobs.JobCheckpointed: true, jobs.JobCheckpointRefused: true, entropy.JobEvidence: true, jobs.JobUnblocked: true, jobs.JobLateFailure: true,
+	entropy.JobRefunded: true, jobs.JobFilesDeleted: true,
+	jobs.JobMessageReceived: true, jobs.JobMessageReplied: true, jobs.JobMessagesDone: true, jobs.JobSignalRequested: true,
+	jobs.JobMessagesRead: true, jobs.JobMessageDelayed: true, jobs.JobStateSaved: true, jobs.JobChildrenClaimed: true,
 	jobs.JobTurnsCommitted: true, jobs.JobEffectsDelivered: true,
 	jobs.JobExecRequested: true,
 }
@@ -169,7 +173,7 @@ func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []
 		j.returned, j.pending = true, time.Time{}
 		return all
 	}
-	if e.Type == entropy.JobSlept { // a sleeping job has no predictable next step, so close its case
+	if e.Type == jobs.JobSlept { // a sleeping job has no predictable next step, so close its case
 		j.deferred, m.freed = false, e.TS
 		if m.jobs.remove(id); j.name == "" || j.untimed {
 			return all
@@ -209,13 +213,13 @@ func (m *Mapper) waitsItsTurn(j *job, e *entropy.Event) bool {
 	if e.Type == entropy.JobAssigned {
 		return j.granted
 	}
-	return j.pending.Equal(e.TS) && e.Type != entropy.JobStarted && m.crowded()
+	return j.pending.Equal(e.TS) && e.Type != jobs.JobStarted && m.crowded()
 }
 
 // step appends a step of the job's case. If hold is set, the case is paused until its next step.
 func (j *job) step(all []analyzer.Observation, typ string, at time.Time, source string, hold bool) []analyzer.Observation {
 	o := analyzer.Observation{Entity: j.name, Step: tail(typ), Case: j.caseID, At: at, Source: source, Last: terminal[typ], Open: true}
-	if typ == entropy.JobAssigned || typ == entropy.JobStarted {
+	if typ == entropy.JobAssigned || typ == jobs.JobStarted {
 		o.Least = minAnomalousWait
 	}
 	if all = append(all, o); hold {
@@ -227,17 +231,17 @@ func (j *job) step(all []analyzer.Observation, typ string, at time.Time, source 
 // minAnomalousWait is the shortest wait for a worker that can be an anomaly. Shorter ones vary with the load.
 const minAnomalousWait = time.Second
 
-var leavesSlot = map[string]bool{entropy.JobAttemptFailed: true, entropy.JobPreempted: true, entropy.JobLost: true}
+var leavesSlot = map[string]bool{jobs.JobAttemptFailed: true, jobs.JobPreempted: true, entropy.JobLost: true}
 
 var terminal = map[string]bool{entropy.JobSucceeded: true, entropy.JobFailed: true, entropy.JobCanceled: true,
-	entropy.ActionSucceededType: true, entropy.ActionFailedType: true, entropy.ActionCanceledType: true}
+	actions.ActionSucceededType: true, actions.ActionFailedType: true, actions.ActionCanceledType: true}
 
 // learn stores the job's name, queue, worker and assignment from an event's attributes.
 func (j *job) learn(attrs *skim.JobAttrs, last *names) {
 	if s := attrs.Spec; s != nil {
 		j.untimed = s.Pool != nil || s.Named != nil
 		if j.tenant, j.number = s.Tenant, uint64(attrs.Number); j.number > 0 { // history written by earlier releases has no tenant or number
-			j.tenant = cmp.Or(j.tenant, entropy.DefaultTenant)
+			j.tenant = cmp.Or(j.tenant, jobs.DefaultTenant)
 		}
 		j.name, j.queue = nameOf(s.Name, s.Handler, s.Image, s.Command), entityLike(&last.queue, Queue, cmp.Or(s.Queue, "default"))
 		if s.Named != nil {
@@ -248,7 +252,7 @@ func (j *job) learn(attrs *skim.JobAttrs, last *names) {
 		}
 	}
 	if attrs.WorkerID != "" {
-		j.worker = entityLike(&last.worker, entropy.KindWorker, attrs.WorkerID)
+		j.worker = entityLike(&last.worker, core.KindWorker, attrs.WorkerID)
 	}
 	if attrs.AssignmentID != "" {
 		j.assignment = attrs.AssignmentID
@@ -268,7 +272,7 @@ func (j *job) applyEvent(all []analyzer.Observation, e *entropy.Event, attrs *sk
 		if attrs.State == entropy.Pending {
 			j.pending = e.TS
 		}
-	case entropy.JobEligible, entropy.JobRequeued:
+	case jobs.JobEligible, jobs.JobRequeued:
 		j.pending = e.TS
 	case entropy.JobAssigned:
 		if j.queue != "" {
@@ -276,25 +280,25 @@ func (j *job) applyEvent(all []analyzer.Observation, e *entropy.Event, attrs *sk
 		}
 		j.assigned, j.started, j.running = e.TS, time.Time{}, false
 		j.granted, j.returned = attrs.Grant != nil, false
-	case entropy.JobStarted:
+	case jobs.JobStarted:
 		if j.worker != "" && !j.granted && !j.deferred {
 			one(j.worker, "ack", j.assigned)
 		}
 		j.started, j.running = e.TS, true
-	case entropy.JobReattached:
+	case jobs.JobReattached:
 		j.running = true
-	case entropy.JobPreempted, entropy.JobReleased:
+	case jobs.JobPreempted, entropy.JobReleased:
 		j.pending, j.running = e.TS, false
-	case entropy.JobSnoozed:
+	case jobs.JobSnoozed:
 		j.running = false
 	case entropy.JobSucceeded:
 		return j.ended(all, e.TS, id, "succeeded")
-	case entropy.JobAttemptFailed, entropy.JobFailed:
+	case jobs.JobAttemptFailed, entropy.JobFailed:
 		if j.running {
 			return j.ended(all, e.TS, id, string(attrs.Reason))
 		}
 	case entropy.JobLost:
-		if j.running && attrs.Cause != entropy.CauseOutage {
+		if j.running && attrs.Cause != jobs.CauseOutage {
 			return j.ended(all, e.TS, id, "lost")
 		}
 	}
@@ -344,15 +348,15 @@ type actionAttrs struct {
 	DryRun     bool                   `json:"dry_run"`
 	Executor   string                 `json:"executor"`
 	AttemptID  string                 `json:"attempt_id"`
-	Outcome    entropy.AttemptOutcome `json:"outcome"`
+	Outcome    actions.AttemptOutcome `json:"outcome"`
 	Kind       string                 `json:"kind"`
 	DurationMS int64                  `json:"duration_ms"`
 }
 
 func (m *Mapper) action(e *entropy.Event, id string) (all []analyzer.Observation) {
 	var attrs actionAttrs
-	if len(e.Attrs) == 0 || json.Unmarshal(e.Attrs, &attrs) != nil || attrs.Command == "" || attrs.DryRun || e.Type == entropy.ActionEvidenceType ||
-		e.Type == entropy.ActionCancelRequestedType {
+	if len(e.Attrs) == 0 || json.Unmarshal(e.Attrs, &attrs) != nil || attrs.Command == "" || attrs.DryRun || e.Type == actions.ActionEvidenceType ||
+		e.Type == actions.ActionCancelRequestedType {
 		return nil
 	}
 	a := m.actions.get(id)
@@ -364,12 +368,12 @@ func (m *Mapper) action(e *entropy.Event, id string) (all []analyzer.Observation
 		a.executor = attrs.Executor
 	}
 	switch e.Type {
-	case entropy.ActionAcceptedType:
+	case actions.ActionAcceptedType:
 		a.accepted = e.TS
-	case entropy.ActionSucceededType, entropy.ActionFailedType, entropy.ActionRetryingType:
+	case actions.ActionSucceededType, actions.ActionFailedType, actions.ActionRetryingType:
 		all = a.ended(e, &attrs, id)
 	}
-	all = append(all, analyzer.Observation{Entity: entropy.Entity(entropy.KindAction, attrs.Command),
+	all = append(all, analyzer.Observation{Entity: core.Entity(actions.KindAction, attrs.Command),
 		Step: tail(e.Type), Case: "action/" + id, Last: terminal[e.Type], Open: true})
 	if terminal[e.Type] {
 		m.actions.remove(id)
@@ -382,11 +386,11 @@ func (a *action) ended(e *entropy.Event, attrs *actionAttrs, id string) []analyz
 	if a.executor == "" || a.accepted.IsZero() {
 		return nil
 	}
-	o := analyzer.Observation{Entity: entropy.Entity(Executor, a.executor), Step: attrs.Command, Case: Executor + "/" + id + "/" + attrs.AttemptID, Alone: true,
-		Timed: true, Latency: e.TS.Sub(a.accepted), Outcome: string(entropy.AttemptSucceeded)}
-	if e.Type != entropy.ActionSucceededType {
+	o := analyzer.Observation{Entity: core.Entity(Executor, a.executor), Step: attrs.Command, Case: Executor + "/" + id + "/" + attrs.AttemptID, Alone: true,
+		Timed: true, Latency: e.TS.Sub(a.accepted), Outcome: string(actions.AttemptSucceeded)}
+	if e.Type != actions.ActionSucceededType {
 		if o.Outcome = attrs.Kind; o.Outcome == "" {
-			o.Outcome = string(entropy.AttemptFailed)
+			o.Outcome = string(actions.AttemptFailed)
 		}
 	}
 	if attrs.DurationMS > 0 {

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 )
 
 var at0 = time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
@@ -64,37 +67,37 @@ func TestObservations(t *testing.T) {
 			{0, "job:1", entropy.JobSubmitted, `{"spec":{"name":"k/a","named":{"kind":"k","name":"a"}},"state":"pending"}`},
 			{0, "job:2", entropy.JobSubmitted, `{"spec":{"name":"k/b","named":{"kind":"k","name":"b"}},"state":"pending"}`},
 			{1, "job:1", entropy.JobAssigned, `{"assignment_id":"a1","worker_id":"w"}`},
-			{2, "job:1", entropy.JobStarted, `{"assignment_id":"a1"}`},
-			{60, "job:1", entropy.JobSlept, `{"assignment_id":"a1"}`},
+			{2, "job:1", jobs.JobStarted, `{"assignment_id":"a1"}`},
+			{60, "job:1", jobs.JobSlept, `{"assignment_id":"a1"}`},
 			{60, "job:2", entropy.JobAssigned, `{"assignment_id":"a2","worker_id":"w"}`},
-			{61, "job:2", entropy.JobStarted, `{"assignment_id":"a2"}`},
+			{61, "job:2", jobs.JobStarted, `{"assignment_id":"a2"}`},
 			{70, "job:2", entropy.JobSucceeded, `{"assignment_id":"a2"}`},
-			{900, "job:1", entropy.JobEligible, ``},
+			{900, "job:1", jobs.JobEligible, ``},
 			{990, "job:1", entropy.JobAssigned, `{"assignment_id":"a3","worker_id":"w"}`},
 		}, []string{"worker:w attempt =succeeded .", "jobs:k attempt =succeeded ."}},
 		"a job that succeeds": {[]line{
 			{0, "job:1", entropy.JobSubmitted, `{"spec":{"name":"nightly","command":["/bin/true"],"queue":"q"},"state":"pending"}`},
 			{3, "job:1", entropy.JobAssigned, `{"assignment_id":"a1","worker_id":"w"}`},
-			{4, "job:1", entropy.JobStarted, `{"assignment_id":"a1"}`},
-			{5, "job:1", entropy.JobHeld, ``},
+			{4, "job:1", jobs.JobStarted, `{"assignment_id":"a1"}`},
+			{5, "job:1", jobs.JobHeld, ``},
 			{64, "job:1", entropy.JobSucceeded, `{"assignment_id":"a1","exit_code":0}`},
 		}, []string{"jobs:nightly submitted", "queue:q wait 3s .", "jobs:nightly assigned", "worker:w ack 1s .", "jobs:nightly started",
 			"worker:w attempt =succeeded .", "jobs:nightly attempt 1m0s =succeeded .", "jobs:nightly succeeded ."}},
 		"a pool's call": {[]line{
 			{0, "job:1", entropy.JobSubmitted, `{"spec":{"name":"fit","pool":{"id":"p"}},"state":"pending"}`},
 			{3, "job:1", entropy.JobAssigned, `{"assignment_id":"a1","worker_id":"w"}`},
-			{4, "job:1", entropy.JobStarted, ``},
+			{4, "job:1", jobs.JobStarted, ``},
 			{9, "job:1", entropy.JobSucceeded, ``},
 		}, []string{"worker:w attempt =succeeded .", "jobs:fit attempt =succeeded ."}},
 		"one that fails, is tried again and is lost": {[]line{
 			{0, "job:2", entropy.JobSubmitted, `{"spec":{"command":["/opt/x/train.sh"]},"state":"scheduled"}`},
-			{1, "job:2", entropy.JobEligible, ``},
+			{1, "job:2", jobs.JobEligible, ``},
 			{2, "job:2", entropy.JobAssigned, `{"assignment_id":"a1","worker_id":"w"}`},
-			{2, "job:2", entropy.JobStarted, ``},
-			{5, "job:2", entropy.JobAttemptFailed, `{"reason":"exit","exit_code":1}`},
-			{9, "job:2", entropy.JobRequeued, ``},
+			{2, "job:2", jobs.JobStarted, ``},
+			{5, "job:2", jobs.JobAttemptFailed, `{"reason":"exit","exit_code":1}`},
+			{9, "job:2", jobs.JobRequeued, ``},
 			{9, "job:2", entropy.JobAssigned, `{"assignment_id":"a2","worker_id":"v"}`},
-			{10, "job:2", entropy.JobStarted, ``},
+			{10, "job:2", jobs.JobStarted, ``},
 			{99, "job:2", entropy.JobLost, `{"cause":"lease_expired"}`},
 			{99, "job:2", entropy.JobFailed, `{"reason":"lost"}`},
 		}, []string{"jobs:train.sh submitted", "jobs:train.sh submitted .", "jobs:train.sh eligible",
@@ -104,30 +107,30 @@ func TestObservations(t *testing.T) {
 			"worker:v attempt =lost .", "jobs:train.sh attempt 1m29s =lost .", "jobs:train.sh lost", "jobs:train.sh failed ."}},
 		"one that is canceled while it waits says nothing of a worker": {[]line{
 			{0, "job:3", entropy.JobSubmitted, `{"spec":{"handler":"h"},"state":"pending"}`},
-			{1, "job:3", entropy.JobCancelRequested, ``}, {2, "job:3", entropy.JobCanceled, ``},
+			{1, "job:3", jobs.JobCancelRequested, ``}, {2, "job:3", entropy.JobCanceled, ``},
 		}, []string{"jobs:h submitted", "jobs:h canceled ."}},
 		"an outage of the control plane is not the worker's": {[]line{
 			{0, "job:4", entropy.JobAssigned, `{"assignment_id":"a","worker_id":"w"}`},
-			{1, "job:4", entropy.JobStarted, ``}, {9, "job:4", entropy.JobLost, `{"cause":"outage"}`},
+			{1, "job:4", jobs.JobStarted, ``}, {9, "job:4", entropy.JobLost, `{"cause":"outage"}`},
 		}, []string{"worker:w ack 1s ."}},
 		"an action": {[]line{
-			{0, "action:a", entropy.ActionRequestedType, `{"action_id":"a","command":"notify"}`},
-			{1, "action:a", entropy.ActionIssuedType, `{"command":"notify","attempt_id":"t1"}`},
-			{2, "action:a", entropy.ActionAcceptedType, `{"command":"notify","executor":"x"}`},
-			{3, "action:a", entropy.ActionStartedType, `{"command":"notify"}`},
-			{4, "action:a", entropy.ActionRetryingType, `{"command":"notify","kind":"timeout"}`},
-			{5, "action:a", entropy.ActionAcceptedType, `{"command":"notify","executor":"y"}`},
-			{7, "action:a", entropy.ActionEvidenceType, `{"command":"notify"}`},
-			{9, "action:a", entropy.ActionSucceededType, `{"command":"notify","duration_ms":1500}`},
+			{0, "action:a", actions.ActionRequestedType, `{"action_id":"a","command":"notify"}`},
+			{1, "action:a", actions.ActionIssuedType, `{"command":"notify","attempt_id":"t1"}`},
+			{2, "action:a", actions.ActionAcceptedType, `{"command":"notify","executor":"x"}`},
+			{3, "action:a", actions.ActionStartedType, `{"command":"notify"}`},
+			{4, "action:a", actions.ActionRetryingType, `{"command":"notify","kind":"timeout"}`},
+			{5, "action:a", actions.ActionAcceptedType, `{"command":"notify","executor":"y"}`},
+			{7, "action:a", actions.ActionEvidenceType, `{"command":"notify"}`},
+			{9, "action:a", actions.ActionSucceededType, `{"command":"notify","duration_ms":1500}`},
 		}, []string{"action:notify requested", "action:notify issued", "action:notify accepted", "action:notify started",
 			"executor:x notify 2s =timeout .", "action:notify retrying", "action:notify accepted", "executor:y notify 1.5s =succeeded .", "action:notify succeeded ."}},
 		"a dry run, and what is not watched": {[]line{
-			{0, "action:a", entropy.ActionRequestedType, `{"command":"notify","dry_run":true}`},
-			{0, "token:t", "token.created", `{}`}, {0, "job:5", entropy.JobSubmitted, `[1]`}, {0, "action:b", entropy.ActionRequestedType, ``},
+			{0, "action:a", actions.ActionRequestedType, `{"command":"notify","dry_run":true}`},
+			{0, "token:t", "token.created", `{}`}, {0, "job:5", entropy.JobSubmitted, `[1]`}, {0, "action:b", actions.ActionRequestedType, ``},
 		}, nil},
 		"workers and schedules": {[]line{
-			{0, "worker:w", entropy.WorkerRegistered, `{}`}, {9, "worker:w", entropy.WorkerWentLost, `{}`}, {9, "schedule:s", entropy.ScheduleFired, `{}`},
-			{9, "schedule:s", entropy.ScheduleSkipped, `{}`},
+			{0, "worker:w", jobs.WorkerRegistered, `{}`}, {9, "worker:w", jobs.WorkerWentLost, `{}`}, {9, "schedule:s", schedules.ScheduleFired, `{}`},
+			{9, "schedule:s", schedules.ScheduleSkipped, `{}`},
 		}, []string{"worker:w registered", "worker:w lost", "schedule:s fired recurs"}},
 	} {
 		if said := tell(t, new(Mapper), tt.lines); !reflect.DeepEqual(said, tt.want) {

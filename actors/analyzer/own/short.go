@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
@@ -25,7 +26,7 @@ func (j *job) routine(e *entropy.Event, attrs *skim.JobAttrs) bool {
 		return true
 	case entropy.JobReleased:
 		return attrs.Cause == entropy.CauseReturned
-	case entropy.JobStarted:
+	case jobs.JobStarted:
 		return j.granted || e.TS.Sub(j.assigned) < minAnomalousWait
 	case entropy.JobSucceeded:
 		return j.running && e.TS.Sub(j.started) < minAnomalousWait
@@ -84,7 +85,7 @@ func (j *job) catchUp(all []analyzer.Observation, now time.Time, source string) 
 	all = j.step(all, entropy.JobSubmitted, j.assigned, source, true)
 	all = j.step(all, entropy.JobAssigned, j.assigned, source, j.granted)
 	if j.running {
-		all = j.step(all, entropy.JobStarted, j.started, source, false)
+		all = j.step(all, jobs.JobStarted, j.started, source, false)
 	}
 	return all
 }

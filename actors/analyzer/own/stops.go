@@ -5,6 +5,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
@@ -14,20 +17,20 @@ import (
 func (m *Mapper) schedule(all []analyzer.Observation, e *entropy.Event) []analyzer.Observation {
 	o := analyzer.Observation{Entity: e.EntityID, Step: "fired"}
 	switch e.Type {
-	case entropy.ScheduleFired:
+	case schedules.ScheduleFired:
 		if m.pausedSchedules.get(e.EntityID) { // a user fired it, which does not resume it
 			return all
 		}
-	case entropy.SchedulePaused:
+	case schedules.SchedulePaused:
 		m.pausedSchedules.put(e.EntityID, true)
 		o.Hold = true
-	case entropy.ScheduleResumed:
+	case schedules.ScheduleResumed:
 		m.pausedSchedules.remove(e.EntityID)
 		o.Resume = true
-	case entropy.ScheduleDeleted:
+	case schedules.ScheduleDeleted:
 		m.pausedSchedules.remove(e.EntityID)
 		o.Hold, o.Last = true, true
-	case entropy.ScheduleUpdated:
+	case schedules.ScheduleUpdated:
 		var attrs struct{ Mark string } // only an update of its times moves a schedule's mark
 		if json.Unmarshal(e.Attrs, &attrs) != nil || attrs.Mark == "" {
 			return all
@@ -40,11 +43,11 @@ func (m *Mapper) schedule(all []analyzer.Observation, e *entropy.Event) []analyz
 }
 
 // takesOutOfService lists the events after which a worker need not come back.
-var takesOutOfService = map[string]bool{entropy.WorkerDeparted: true, entropy.WorkerDrained: true, entropy.WorkerWasQuarantined: true}
+var takesOutOfService = map[string]bool{jobs.WorkerDeparted: true, jobs.WorkerDrained: true, jobs.WorkerWasQuarantined: true}
 
 // worker appends the observations for a worker's event.
 func worker(all []analyzer.Observation, e *entropy.Event, id string) []analyzer.Observation {
-	if e.Type == entropy.WorkerRestricted || e.Type == entropy.WorkerUnrestricted { // restrictions are responses to anomalies
+	if e.Type == jobs.WorkerRestricted || e.Type == jobs.WorkerUnrestricted { // restrictions are responses to anomalies
 		return all
 	}
 	o := analyzer.Observation{Entity: e.EntityID, Step: tail(e.Type), Case: "life/" + id}
@@ -60,7 +63,7 @@ func (m *Mapper) notePausedQueues(e *entropy.Event) {
 	before := len(m.pausedQueues)
 	m.pausedQueues = map[string]bool{}
 	for _, name := range skim.PausedQueues(e.Attrs) {
-		m.pausedQueues[entropy.Entity(Queue, name)] = true
+		m.pausedQueues[core.Entity(Queue, name)] = true
 	}
 	if len(m.pausedQueues) < before {
 		m.freed = e.TS // the time in a paused queue is not measured
@@ -69,8 +72,8 @@ func (m *Mapper) notePausedQueues(e *entropy.Event) {
 
 // followHold notes whether a job is on hold, and pauses its case if the hold applies at once.
 func (j *job) followHold(all []analyzer.Observation, typ string) []analyzer.Observation {
-	j.held = typ == entropy.JobHeld || j.held && typ != entropy.JobUnheld
-	if typ != entropy.JobHeld || j.name == "" || j.untimed || j.running {
+	j.held = typ == jobs.JobHeld || j.held && typ != jobs.JobUnheld
+	if typ != jobs.JobHeld || j.name == "" || j.untimed || j.running {
 		return all
 	}
 	return append(all, analyzer.Observation{Entity: j.name, Step: tail(typ), Case: j.caseID, Hold: true, Alone: true})
@@ -79,9 +82,9 @@ func (j *job) followHold(all []analyzer.Observation, typ string) []analyzer.Obse
 // waitsOnPurpose reports whether an event leaves a job waiting for its start time, its dependencies, or the end of a hold or a pause.
 func (m *Mapper) waitsOnPurpose(j *job, e *entropy.Event, attrs *skim.JobAttrs) bool {
 	switch e.Type {
-	case entropy.JobSnoozed:
+	case jobs.JobSnoozed:
 		return true
-	case entropy.JobAssigned, entropy.JobStarted, entropy.JobReattached:
+	case entropy.JobAssigned, jobs.JobStarted, jobs.JobReattached:
 		return false
 	}
 	return j.held || m.pausedQueues[j.queue] || e.Type == entropy.JobSubmitted && attrs.State == entropy.Scheduled

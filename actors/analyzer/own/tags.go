@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/joblabel"
 )
 
@@ -59,7 +60,7 @@ func (m *Mapper) example(caseID string) (id string, j *job, worker string) {
 // Attribute adds an example job to the explanation of a deviation about Entropy's own jobs, and returns the tags for
 // its event: "tenant" if it concerns only one tenant's jobs, and "worker" if all its examples ran on one worker.
 func (m *Mapper) Attribute(d *analyzer.Deviation) map[string]string {
-	if kind, _ := entropy.SplitEntity(d.Entity); kind != Jobs && kind != Queue && kind != entropy.KindWorker {
+	if kind, _ := entropy.SplitEntity(d.Entity); kind != Jobs && kind != Queue && kind != core.KindWorker {
 		return nil
 	}
 	tags := make(map[string]string)

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // Case holds the steps of a case, in order.
@@ -22,8 +22,8 @@ const mostWaits = 10
 
 // Summarize returns statistics for the cases and for their most frequent paths. The variants argument limits the number
 // of paths. Cases without steps are ignored.
-func Summarize(entity string, cases []Case, variants int) entropy.EntropyCases {
-	s := entropy.EntropyCases{Entity: entity, Waits: []entropy.EntropyWait{}, Variants: []entropy.EntropyVariant{}}
+func Summarize(entity string, cases []Case, variants int) analysis.EntropyCases {
+	s := analysis.EntropyCases{Entity: entity, Waits: []analysis.EntropyWait{}, Variants: []analysis.EntropyVariant{}}
 	var took times
 	ways, waits := map[string][]Case{}, map[[2]string]times{}
 	for _, c := range cases {
@@ -42,16 +42,17 @@ func Summarize(entity string, cases []Case, variants int) entropy.EntropyCases {
 	s.P50, s.P90 = took.quantile(0.5), took.quantile(0.9)
 	all := max(1, took.sum())
 	for pair, t := range waits {
-		s.Waits = append(s.Waits, entropy.EntropyWait{After: pair[0], Then: pair[1], Times: len(t), Share: t.sum() / all, P50: t.quantile(0.5), P90: t.quantile(0.9)})
+		s.Waits = append(s.Waits, analysis.EntropyWait{After: pair[0], Then: pair[1], Times: len(t), Share: t.sum() / all,
+			P50: t.quantile(0.5), P90: t.quantile(0.9)})
 	}
-	slices.SortFunc(s.Waits, func(x, y entropy.EntropyWait) int {
+	slices.SortFunc(s.Waits, func(x, y analysis.EntropyWait) int {
 		return cmp.Or(cmp.Compare(y.Share, x.Share), cmp.Compare(x.After, y.After), cmp.Compare(x.Then, y.Then))
 	})
 	s.Waits = s.Waits[:min(mostWaits, len(s.Waits))]
 	for _, c := range ways {
 		s.Variants = append(s.Variants, variant(c, s.Cases))
 	}
-	slices.SortFunc(s.Variants, func(x, y entropy.EntropyVariant) int {
+	slices.SortFunc(s.Variants, func(x, y analysis.EntropyVariant) int {
 		return cmp.Or(cmp.Compare(y.Cases, x.Cases), slices.Compare(x.Steps, y.Steps))
 	})
 	s.Variants = s.Variants[:min(variants, len(s.Variants))]
@@ -59,8 +60,8 @@ func Summarize(entity string, cases []Case, variants int) entropy.EntropyCases {
 }
 
 // variant summarizes cases that took the same path.
-func variant(same []Case, cases int) entropy.EntropyVariant {
-	v := entropy.EntropyVariant{Steps: same[0].Steps, Cases: len(same), Share: float64(len(same)) / float64(cases), Example: same[0].ID}
+func variant(same []Case, cases int) analysis.EntropyVariant {
+	v := analysis.EntropyVariant{Steps: same[0].Steps, Cases: len(same), Share: float64(len(same)) / float64(cases), Example: same[0].ID}
 	between := func(from, to int) times {
 		t := make(times, len(same))
 		for i, c := range same {

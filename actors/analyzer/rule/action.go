@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // act is the engine's record of an action, from any requester. A rule's action is tracked from the decision to request
@@ -14,7 +16,7 @@ import (
 type act struct {
 	id         entropy.ActionID
 	command    string
-	state      entropy.ActionState
+	state      actions.ActionState
 	suggestion *entropy.Suggestion // nil if no rule produced the action
 	since      time.Time           // time of the decision or request
 	started    time.Time           // zero if not started
@@ -32,7 +34,7 @@ type actAttrs struct {
 	ActionID entropy.ActionID    `json:"action_id"`
 	Command  string              `json:"command"`
 	Target   string              `json:"target"`
-	State    entropy.ActionState `json:"state"`
+	State    actions.ActionState `json:"state"`
 	Executor string              `json:"executor"`
 	Request  json.RawMessage     `json:"request"`
 	Result   json.RawMessage     `json:"result"`
@@ -46,12 +48,12 @@ func (e *Engine) followAction(ev *entropy.Event) {
 	}
 	a, ok := e.acts.Peek(at.ActionID)
 	if !ok {
-		if ev.Type != entropy.ActionRequestedType {
+		if ev.Type != actions.ActionRequestedType {
 			return // its request is no longer tracked
 		}
-		a = &act{id: at.ActionID, command: at.Command, state: entropy.ActionRequested, since: ev.TS}
+		a = &act{id: at.ActionID, command: at.Command, state: actions.ActionRequested, since: ev.TS}
 		var request struct {
-			Attrs entropy.ActionSpec `json:"attrs"`
+			Attrs actions.ActionSpec `json:"attrs"`
 		}
 		_ = json.Unmarshal(at.Request, &request) // on error the arguments stay empty, so they name no job or worker
 		e.acts.Put(a.id, a)
@@ -67,7 +69,7 @@ func (e *Engine) followAction(ev *entropy.Event) {
 	if at.Executor != "" {
 		e.touch(a, "e:executor:"+at.Executor)
 	}
-	if ev.Type == entropy.ActionStartedType && a.started.IsZero() {
+	if ev.Type == actions.ActionStartedType && a.started.IsZero() {
 		a.started = ev.TS
 	}
 	if a.state.Terminal() {
@@ -81,7 +83,7 @@ func (e *Engine) decided(s *entropy.Suggestion, t time.Time) {
 	if _, ok := e.acts.Peek(s.ActionID); ok {
 		return
 	}
-	a := &act{id: s.ActionID, command: s.Command, state: entropy.ActionRequested, since: t, suggestion: s}
+	a := &act{id: s.ActionID, command: s.Command, state: actions.ActionRequested, since: t, suggestion: s}
 	e.acts.Put(a.id, a)
 	k := treatedBy(s)
 	e.treatments[k] = append(e.treatments[k], a)
@@ -173,7 +175,7 @@ func (a *act) inEffect(t time.Time, effect time.Duration) bool {
 // entity during the action and for Set.Effect afterward. For an affected case, or an event that the action caused,
 // there is no time limit. The anomaly that an action responds to is not its effect, and neither are the entity's other cases.
 func (e *Engine) ownEffect(r *Rule, d *deviation, t time.Time) bool {
-	if entropy.IsPeerChannel(d.Channel) {
+	if analysis.IsPeerChannel(d.Channel) {
 		// Alarms from package peers never count as side effects. Each rests on one tenant's jobs, and an action taken
 		// for one tenant must not hide another tenant's alarm.
 		return false

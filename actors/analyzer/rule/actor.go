@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/internal/format/sendactor"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -21,7 +22,7 @@ func (e *Engine) SetOwnSendActor(own bool) { e.ownSendActor = own }
 
 // checkRecipient returns an error if an event may have chosen the tenant or the kind of an actor that a suggestion sends to.
 func (e *Engine) checkRecipient(r *Rule, s *entropy.Suggestion) error {
-	if r.Do.chosen == "" || e.ownSendActor || !rights.NamesActor(&entropy.ActionSpec{Command: s.Command, Args: s.Args}) {
+	if r.Do.chosen == "" || e.ownSendActor || !rights.NamesActor(&actions.ActionSpec{Command: s.Command, Args: s.Args}) {
 		return nil
 	}
 	return errors.New(r.Do.recipientProblem())
@@ -38,7 +39,7 @@ func (d *Do) recipientProblem() string {
 // actorTemplates returns the paths of the templates that could choose the tenant or the kind of an actor, in an action
 // with this command and these arguments.
 func actorTemplates(command, args *argument, path string) (paths []string) {
-	sends, nests := command.mayEqual(sendactor.Command), command.mayEqual(entropy.CommandForEach)
+	sends, nests := command.mayEqual(sendactor.Command), command.mayEqual(actions.CommandForEach)
 	if (sends || nests) && args.mayYieldObject() {
 		return []string{path}
 	}

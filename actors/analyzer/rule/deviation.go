@@ -9,14 +9,16 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 )
 
 // The types of the analyzer's events that the engine reads.
 const (
-	DeviationType = entropy.EntropyDeviation
-	RecoveredType = entropy.EntropyRecovered
-	PhiType       = entropy.EntropyPhi
+	DeviationType = analysis.EntropyDeviation
+	RecoveredType = analysis.EntropyRecovered
+	PhiType       = analysis.EntropyPhi
 )
 
 // fabric is the source system of Entropy's own events. External events that claim it are rejected, so a deviation
@@ -35,7 +37,7 @@ type deviation struct {
 
 	kind, id string // the two parts of the entity ID
 
-	entropy.DeviationAttrs
+	analysis.DeviationAttrs
 }
 
 // maxCases limits the example cases considered per deviation.
@@ -156,7 +158,7 @@ func (e *Engine) environment(d *deviation, t time.Time) *env {
 		}
 	}
 	v.Count = func(s string) (int, error) {
-		within, err := entropy.ParseDuration(s)
+		within, err := core.ParseDuration(s)
 		if err != nil {
 			return 0, err
 		}

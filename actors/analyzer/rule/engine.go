@@ -78,7 +78,7 @@ type Order struct {
 
 // Facts returns the event types to pass to [Engine.Recall], in the format of [entropy.LedgerFilter].
 func Facts() []string {
-	return []string{entropy.SuggestedType, "entropy.suggestion.", "entropy.rule."}
+	return []string{analysis.SuggestedType, "entropy.suggestion.", "entropy.rule."}
 }
 
 // Findings returns the event types to pass to [Engine.Apply].
@@ -108,13 +108,13 @@ func (e *Engine) Recall(ev *entropy.Event) {
 		return
 	}
 	switch ev.Type {
-	case entropy.SuggestedType:
+	case analysis.SuggestedType:
 		e.recallSuggestion(ev)
-	case entropy.SuggestionAcceptedType, entropy.SuggestionDismissedType, entropy.SuggestionRefusedType:
+	case analysis.SuggestionAcceptedType, analysis.SuggestionDismissedType, analysis.SuggestionRefusedType:
 		e.recallAnswer(ev)
-	case entropy.RuleStormType:
+	case analysis.RuleStormType:
 		e.recallStorm(ev)
-	case entropy.RuleJudgedType, entropy.RuleDemotedType, entropy.RuleResetType:
+	case analysis.RuleJudgedType, analysis.RuleDemotedType, analysis.RuleResetType:
 		e.recallHarm(ev)
 	}
 }
@@ -147,7 +147,7 @@ func (e *Engine) Apply(r Row, live bool) []Order {
 
 // deviate remembers a deviation and applies the rules to it, in their order.
 func (e *Engine) deviate(d *deviation, t time.Time, live bool) (orders []Order) {
-	peer := entropy.IsPeerChannel(d.Channel)
+	peer := analysis.IsPeerChannel(d.Channel)
 	if peer && !e.set.HasRemedies() {
 		return nil
 	}
@@ -204,7 +204,7 @@ func (e *Engine) open(d *deviation, t time.Time) {
 		}
 		e.openOf[k.entity][k.channel]++
 	}
-	if s.last = t; k.channel == analyzer.Late || k.channel == analyzer.Missing || k.channel == incident.Silent || entropy.IsPeerChannel(k.channel) {
+	if s.last = t; k.channel == analyzer.Late || k.channel == analyzer.Missing || k.channel == incident.Silent || analysis.IsPeerChannel(k.channel) {
 		s.causes = append(s.causes[max(0, len(s.causes)-maxCauses+1):], d.event.ID)
 	}
 	e.spells.Put(k, s)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -33,7 +35,7 @@ func TestModes(t *testing.T) {
 		if len(w.acted) != want {
 			t.Errorf("%s: %d actions", mode, len(w.acted))
 		}
-		if n := w.events(entropy.SuggestedType); (n == 1) != (mode != "observe") {
+		if n := w.events(analysis.SuggestedType); (n == 1) != (mode != "observe") {
 			t.Errorf("%s: %d suggestions", mode, n)
 		}
 		if r := w.engine.Report(w.now).Rules[0]; r.Matched != 1 || r.Fired != 1 {
@@ -119,10 +121,10 @@ func TestStorm(t *testing.T) {
 	if len(w.acted) != 5 {
 		t.Errorf("%d actions", len(w.acted))
 	}
-	if n := w.events(entropy.SuggestedType); n != 5+flood.AtMost {
+	if n := w.events(analysis.SuggestedType); n != 5+flood.AtMost {
 		t.Errorf("%d suggestions", n)
 	}
-	if n := w.events(entropy.RuleStormType); n != 1 || !w.engine.Storming(w.now) {
+	if n := w.events(analysis.RuleStormType); n != 1 || !w.engine.Storming(w.now) {
 		t.Errorf("the storm was said %d times", n)
 	}
 	if n := w.suppressed("fix", "flood"); n != 10_000-5-int64(flood.AtMost) {
@@ -139,7 +141,7 @@ func TestStorm(t *testing.T) {
 		t.Error("the storm ended while a rule wanted to act")
 	}
 	w.pass(2 * time.Minute)
-	if w.engine.Storming(w.now) || w.events(entropy.RuleStormType) != 2 {
+	if w.engine.Storming(w.now) || w.events(analysis.RuleStormType) != 2 {
 		t.Error("the storm does not end")
 	}
 	w.deviate("feed:y", "send", "location")
@@ -263,8 +265,8 @@ func TestOnlyTheFabricsOwn(t *testing.T) {
 	w := newWorld(t, acting)
 	w.deviate("feed:a", "send", "location", func(e *entropy.Event, _ map[string]any) { e.Source.System = "shop" })
 	w.pass(time.Minute)
-	w.put(w.now, entropy.Event{ID: "sug-1", Type: entropy.SuggestedType, Source: entropy.Source{System: "shop"}, Attrs: []byte(`{"id":"sug-1","mode":"act"}`)})
-	w.put(w.now, entropy.Event{ID: "x", Type: entropy.RuleStormType, Source: entropy.Source{System: "shop"}, Attrs: []byte(`{"state":"began"}`)})
+	w.put(w.now, entropy.Event{ID: "sug-1", Type: analysis.SuggestedType, Source: entropy.Source{System: "shop"}, Attrs: []byte(`{"id":"sug-1","mode":"act"}`)})
+	w.put(w.now, entropy.Event{ID: "x", Type: analysis.RuleStormType, Source: entropy.Source{System: "shop"}, Attrs: []byte(`{"state":"began"}`)})
 	w.pass(time.Minute)
 	if len(w.acted) > 0 || len(w.engine.Suggestions(entropy.SuggestionFilter{}, w.now)) > 0 || w.engine.Storming(w.now) {
 		t.Error("what comes from outside is believed")
@@ -272,9 +274,9 @@ func TestOnlyTheFabricsOwn(t *testing.T) {
 	for _, attrs := range []string{``, `null`, `[]`, `{"bits":"x"}`, `{"bits":1e999}`} {
 		ev := entropy.Event{ID: "bad" + attrs, Type: DeviationType, EntityID: "a:b", Source: entropy.Source{System: "entropy"}, Attrs: json.RawMessage(attrs)}
 		w.engine.Apply(Row{w.now, ev}, true)
-		ev.Type = entropy.ActionRequestedType
+		ev.Type = actions.ActionRequestedType
 		w.engine.Apply(Row{w.now, ev}, true)
-		ev.Type = entropy.RuleJudgedType
+		ev.Type = analysis.RuleJudgedType
 		w.engine.Apply(Row{w.now, ev}, true)
 	}
 }
@@ -305,7 +307,7 @@ func TestADeviationInAnExport(t *testing.T) {
 func TestAMessageIsRetried(t *testing.T) {
 	for command, want := range map[string]int{"notify_supplier": 20, "restart_job": 1} {
 		r, err := Request(&entropy.Suggestion{Command: command})
-		var e struct{ Attrs entropy.ActionSpec }
+		var e struct{ Attrs actions.ActionSpec }
 		if err != nil || json.Unmarshal(r.Envelope, &e) != nil || e.Attrs.Retry.Tries() != want {
 			t.Errorf("%s: %s, %v; want %d attempts", command, r.Envelope, err, want)
 		}
@@ -320,13 +322,13 @@ func TestAnswers(t *testing.T) {
 		w.deviate(e, "send", "location")
 	}
 	w.pass(time.Minute)
-	all := w.engine.Suggestions(entropy.SuggestionFilter{State: entropy.SuggestionOpen}, w.now)
+	all := w.engine.Suggestions(entropy.SuggestionFilter{State: analysis.SuggestionOpen}, w.now)
 	if len(all) != 3 || len(w.acted) != 0 || all[0].Entity != "feed:c" {
 		t.Fatalf("%+v", all)
 	}
 	a, b, c := all[2].ID, all[1].ID, all[0].ID
 	s, orders, err := w.engine.Accept(a, "admin:me", w.now)
-	if err != nil || s.State != entropy.SuggestionRequested || s.By != "admin:me" || len(orders) != 1 || !w.perform(orders) {
+	if err != nil || s.State != analysis.SuggestionRequested || s.By != "admin:me" || len(orders) != 1 || !w.perform(orders) {
 		t.Fatal(s, orders, err)
 	}
 	if _, again, err := w.engine.Accept(a, "admin:you", w.now); err != nil || len(again) != 0 {
@@ -357,7 +359,7 @@ func TestAnswers(t *testing.T) {
 	if _, _, err := w.engine.Accept(c, "admin:me", w.now.Add(25*time.Hour)); entropy.ErrorCode(err) != entropy.CodeConflict {
 		t.Error(err)
 	}
-	if s, _ := w.engine.Suggestion(c, w.now.Add(25*time.Hour)); s.State != entropy.SuggestionExpired {
+	if s, _ := w.engine.Suggestion(c, w.now.Add(25*time.Hour)); s.State != analysis.SuggestionExpired {
 		t.Error(s.State)
 	}
 }
@@ -398,8 +400,8 @@ rules:
 	}
 	w := run(3, 0)
 	h := w.engine.Report(w.now).Harm
-	if len(h) != 1 || !h[0].Demoted || h[0].Rule != "fix" || h[0].Kind != "feed" || h[0].Worse != 8 || w.events(entropy.RuleDemotedType) != 1 {
-		t.Fatalf("%+v, %d events", h, w.events(entropy.RuleDemotedType))
+	if len(h) != 1 || !h[0].Demoted || h[0].Rule != "fix" || h[0].Kind != "feed" || h[0].Worse != 8 || w.events(analysis.RuleDemotedType) != 1 {
+		t.Fatalf("%+v, %d events", h, w.events(analysis.RuleDemotedType))
 	}
 	if got := w.decided(); got[4] != "fix act feed:4" || got[5] != "fix ask feed:5" || got[7] != "fix ask feed:7" {
 		t.Errorf("%q", got)
@@ -408,14 +410,14 @@ rules:
 	w.deviate("feed:z", "send", "location")
 	w.deviate("disk:z", "send", "location") // the rule has done no harm to entities of this kind
 	w.pass(time.Minute)
-	if s := w.acted[8]; s.Mode != entropy.RuleAsk || s.Wanted != entropy.RuleAct || s.Because != "harm" || w.acted[9].Mode != entropy.RuleAct {
+	if s := w.acted[8]; s.Mode != analysis.RuleAsk || s.Wanted != analysis.RuleAct || s.Because != "harm" || w.acted[9].Mode != analysis.RuleAct {
 		t.Errorf("after a restart: %+v", s)
 	}
-	if w.engine.Advance(w.now.Add(20*24*time.Hour), true); w.events(entropy.RuleDemotedType) != 1 {
+	if w.engine.Advance(w.now.Add(20*24*time.Hour), true); w.events(analysis.RuleDemotedType) != 1 {
 		t.Error("it is said again too soon")
 	}
 	orders := w.engine.Advance(w.now.Add(31*24*time.Hour), true)
-	if len(orders) != 1 || orders[0].Event.Type != entropy.RuleDemotedType || !w.perform(orders) {
+	if len(orders) != 1 || orders[0].Event.Type != analysis.RuleDemotedType || !w.perform(orders) {
 		t.Errorf("it is not said again before the ledger forgets it: %+v", orders)
 	}
 	w.restart()
@@ -427,7 +429,7 @@ rules:
 	w.restart()
 	w.deviate("feed:zz", "send", "location")
 	w.pass(time.Minute)
-	if s := w.acted[10]; s.Mode != entropy.RuleAct {
+	if s := w.acted[10]; s.Mode != analysis.RuleAct {
 		t.Errorf("after the reset: %+v", s)
 	}
 	if _, err := w.engine.Reset("nope", "", w.now); entropy.ErrorCode(err) != entropy.CodeNotFound {
@@ -570,7 +572,7 @@ func TestASuggestionExpiresWhenItsCaseMovesOn(t *testing.T) {
 	w.pass(time.Minute)
 	for range 2 {
 		all := w.engine.Suggestions(entropy.SuggestionFilter{}, w.now)
-		if len(all) != 2 || all[0].State != entropy.SuggestionOpen || all[1].State != entropy.SuggestionExpired {
+		if len(all) != 2 || all[0].State != analysis.SuggestionOpen || all[1].State != analysis.SuggestionExpired {
 			t.Fatalf("%+v", all)
 		}
 		if _, orders, err := w.engine.Accept(all[1].ID, "admin:me", w.now); len(orders) > 0 || entropy.ErrorCode(err) != entropy.CodeConflict {

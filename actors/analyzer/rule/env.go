@@ -11,7 +11,7 @@ import (
 	"github.com/expr-lang/expr/ast"
 	"github.com/expr-lang/expr/vm"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/spelling"
 )
 
@@ -124,7 +124,7 @@ func (v *visitor) Visit(n *ast.Node) {
 		if f, ok := x.Callee.(*ast.IdentifierNode); ok && f.Value == "count" && len(x.Arguments) == 1 {
 			if s, ok := x.Arguments[0].(*ast.StringNode); !ok {
 				v.bad(`count takes a duration in quotes, as in count("10m")`)
-			} else if d, err := entropy.ParseDuration(s.Value); err != nil || d <= 0 {
+			} else if d, err := core.ParseDuration(s.Value); err != nil || d <= 0 {
 				v.bad(fmt.Sprintf(`count takes a duration such as count("10m"), not %q`, s.Value))
 			}
 		}

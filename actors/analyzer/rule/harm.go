@@ -11,6 +11,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // harmKey identifies a group of actions whose effects are evaluated together.
@@ -82,7 +84,7 @@ func (e *Engine) harmOf(k harmKey) *harm {
 
 func (e *Engine) recallHarm(ev *entropy.Event) {
 	switch ev.Type {
-	case entropy.RuleJudgedType:
+	case analysis.RuleJudgedType:
 		var at judgedAttrs
 		if json.Unmarshal(ev.Attrs, &at) != nil {
 			return
@@ -99,13 +101,13 @@ func (e *Engine) recallHarm(ev *entropy.Event) {
 		if a, ok := e.acts.Peek(at.ActionID); ok {
 			a.judged = true
 		}
-	case entropy.RuleDemotedType, entropy.RuleResetType:
+	case analysis.RuleDemotedType, analysis.RuleResetType:
 		var at demotedAttrs
 		if json.Unmarshal(ev.Attrs, &at) != nil {
 			return
 		}
 		h := e.harmOf(at.harmKey)
-		if ev.Type == entropy.RuleDemotedType {
+		if ev.Type == analysis.RuleDemotedType {
 			h.demoted = append(h.demoted, at.At)
 			h.demoted = h.demoted[max(0, len(h.demoted)-maxPeriods):]
 		} else {
@@ -160,7 +162,7 @@ func (e *Engine) judge(t time.Time) (orders []Order) {
 	var rest []*act
 	for _, a := range e.unjudged {
 		switch {
-		case a.judged, !a.ended.IsZero() && a.started.IsZero(), a.ended.IsZero() && t.Sub(a.since) > entropy.MaxTTL:
+		case a.judged, !a.ended.IsZero() && a.started.IsZero(), a.ended.IsZero() && t.Sub(a.since) > actions.MaxTTL:
 		case a.ended.IsZero() || t.Before(a.ended.Add(e.set.Judge)):
 			rest = append(rest, a)
 		default:
@@ -201,7 +203,7 @@ func (e *Engine) renewDemotion(k harmKey, t time.Time) (Order, bool) {
 
 // demotion records a demotion.
 func (e *Engine) demotion(at demotedAttrs) Order {
-	o := Order{Event: event(digest("dem-", at.Rule, at.Command, at.Kind, at.At.Format(time.RFC3339Nano)), entropy.RuleDemotedType, Everything, "", "", at.At,
+	o := Order{Event: event(digest("dem-", at.Rule, at.Command, at.Kind, at.At.Format(time.RFC3339Nano)), analysis.RuleDemotedType, Everything, "", "", at.At,
 		map[string]string{"rule": at.Rule, "action": at.Command}, at)}
 	e.Recall(&o.Event)
 	return o
@@ -247,7 +249,7 @@ func (e *Engine) judgeAct(a *act, t time.Time) Order {
 	case own < 0 && own < at.Control:
 		at.Verdict = better
 	}
-	o := Order{Event: event(digest("jdg-", string(a.id)), entropy.RuleJudgedType, s.Entity, s.CorrelationID, string(a.id), t,
+	o := Order{Event: event(digest("jdg-", string(a.id)), analysis.RuleJudgedType, s.Entity, s.CorrelationID, string(a.id), t,
 		map[string]string{"rule": s.Rule, "action": a.command, "verdict": at.Verdict}, at)}
 	e.Recall(&o.Event)
 	return o
@@ -279,7 +281,7 @@ func (e *Engine) Reset(rule, by string, t time.Time) (orders []Order, err error)
 			continue
 		}
 		at := demotedAttrs{harmKey: k, At: t.UTC(), By: by, Why: "a person trusts it again"}
-		o := Order{Event: event(digest("res-", k.Rule, k.Command, k.Kind, at.At.Format(time.RFC3339Nano)), entropy.RuleResetType, Everything, "", "", t,
+		o := Order{Event: event(digest("res-", k.Rule, k.Command, k.Kind, at.At.Format(time.RFC3339Nano)), analysis.RuleResetType, Everything, "", "", t,
 			map[string]string{"rule": k.Rule, "action": k.Command}, at)}
 		e.Recall(&o.Event)
 		orders = append(orders, o)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // machineKey identifies the state machine of one rule for one entity, or for one of its cases (item).
@@ -130,7 +131,7 @@ func (e *Engine) fire(r *Rule, d *deviation, v *env, m *machine, t time.Time, li
 		e.machines.Put(m.key, m)
 	}
 	e.machines.Remove(m.key)
-	if r.Mode == entropy.RuleObserve {
+	if r.Mode == analysis.RuleObserve {
 		cool()
 		return nil
 	}
@@ -142,10 +143,10 @@ func (e *Engine) fire(r *Rule, d *deviation, v *env, m *machine, t time.Time, li
 		c.failed(err)
 		return nil
 	}
-	if e.suggestRemedies && entropy.IsPeerChannel(d.Channel) && s.Mode != entropy.RuleSuggest {
-		e.lower(s, entropy.RuleSuggest, "policy")
+	if e.suggestRemedies && analysis.IsPeerChannel(d.Channel) && s.Mode != analysis.RuleSuggest {
+		e.lower(s, analysis.RuleSuggest, "policy")
 	}
-	acting := s.Mode == entropy.RuleAsk || s.Mode == entropy.RuleAct
+	acting := s.Mode == analysis.RuleAsk || s.Mode == analysis.RuleAct
 	if acting && !isRemedy(s.Command) && e.stormAt(t) && t.After(e.wanted) {
 		e.wanted = t
 	}
@@ -165,7 +166,7 @@ func (e *Engine) fire(r *Rule, d *deviation, v *env, m *machine, t time.Time, li
 	cool()
 	o := Order{Event: suggestionEvent(s)}
 	e.Recall(&o.Event)
-	if s.Mode != entropy.RuleSuggest {
+	if s.Mode != analysis.RuleSuggest {
 		o.Ask = s
 	}
 	return append(orders, o)
@@ -178,30 +179,30 @@ func (e *Engine) guard(r *Rule, d *deviation, s *entropy.Suggestion, t time.Time
 		return nil, limitCause
 	}
 	kind, _ := entropy.SplitEntity(s.Entity)
-	if s.Mode == entropy.RuleAct && e.demoted(harmKey{r.Name, s.Command, kind}, t) {
-		e.lower(s, entropy.RuleAsk, "harm")
+	if s.Mode == analysis.RuleAct && e.demoted(harmKey{r.Name, s.Command, kind}, t) {
+		e.lower(s, analysis.RuleAsk, "harm")
 	}
-	if s.Mode == entropy.RuleAsk || s.Mode == entropy.RuleAct {
+	if s.Mode == analysis.RuleAsk || s.Mode == analysis.RuleAct {
 		here := func(f *firing) bool { return e.cools(f, r, d, s) }
 		switch {
-		case !entropy.IsPeerChannel(s.Channel) && e.fired(e.set.EntityCooldown, t, here) > 0:
+		case !analysis.IsPeerChannel(s.Channel) && e.fired(e.set.EntityCooldown, t, here) > 0:
 			return nil, entityCause
 		case e.stormAt(t):
-			e.lower(s, entropy.RuleSuggest, "storm")
+			e.lower(s, analysis.RuleSuggest, "storm")
 		case !isRemedy(s.Command) && e.fired(e.set.Storm.Per, t, (*firing).storms) >= e.set.Storm.AtMost:
 			if live {
 				orders = append(orders, e.beginStorm(s, t))
 			}
-			e.lower(s, entropy.RuleSuggest, "storm")
+			e.lower(s, analysis.RuleSuggest, "storm")
 		}
 	}
-	if s.Mode == entropy.RuleSuggest && e.fired(flood.Per, t, func(f *firing) bool { return !f.acting }) >= flood.AtMost {
+	if s.Mode == analysis.RuleSuggest && e.fired(flood.Per, t, func(f *firing) bool { return !f.acting }) >= flood.AtMost {
 		return orders, floodCause
 	}
 	return orders, ""
 }
 
-func (e *Engine) lower(s *entropy.Suggestion, to entropy.RuleMode, because string) {
+func (e *Engine) lower(s *entropy.Suggestion, to analysis.RuleMode, because string) {
 	s.Wanted = cmp.Or(s.Wanted, s.Mode)
 	s.Mode, s.Because = to, because
 }
@@ -219,7 +220,7 @@ type firing struct {
 func (f *firing) storms() bool { return f.acting && !isRemedy(f.of.Command) }
 
 func isRemedy(command string) bool {
-	return command == entropy.CommandRestartStuck || command == entropy.CommandQuarantineForTenant || command == entropy.CommandMarkSlow
+	return command == analysis.CommandRestartStuck || command == analysis.CommandQuarantineForTenant || command == analysis.CommandMarkSlow
 }
 
 func (f *firing) is(entity string) bool { return f.of.Entity == entity || f.of.Target == entity }

@@ -17,6 +17,10 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Parse parses a rule file. It returns CodeTooLarge for an oversized file, or a CodeInvalid error that lists up to 20
@@ -142,9 +146,9 @@ func (r *reader) flag(what string, to *bool) func(*yaml.Node) {
 
 func (r *reader) duration(what string, to *time.Duration) func(*yaml.Node) {
 	return func(n *yaml.Node) {
-		d, err := entropy.ParseDuration(n.Value)
-		if n.Kind != yaml.ScalarNode || err != nil || d < 0 || d > entropy.MaxTTL {
-			r.bad(n, "%s is %s; it must be a duration such as 90s, 10m or 1h, up to %d hours", what, kindOf(n), int(entropy.MaxTTL.Hours()))
+		d, err := core.ParseDuration(n.Value)
+		if n.Kind != yaml.ScalarNode || err != nil || d < 0 || d > actions.MaxTTL {
+			r.bad(n, "%s is %s; it must be a duration such as 90s, 10m or 1h, up to %d hours", what, kindOf(n), int(actions.MaxTTL.Hours()))
 			return
 		}
 		*to = d
@@ -156,8 +160,8 @@ func (r *reader) limit(what string, to *Limit) func(*yaml.Node) {
 	return func(n *yaml.Node) {
 		count, per, ok := strings.Cut(n.Value, " per ")
 		x, err1 := strconv.Atoi(strings.TrimSpace(count))
-		d, err2 := entropy.ParseDuration(strings.TrimSpace(per))
-		if n.Kind != yaml.ScalarNode || !ok || err1 != nil || err2 != nil || x < 1 || x > maxFired || d <= 0 || d > entropy.MaxTTL {
+		d, err2 := core.ParseDuration(strings.TrimSpace(per))
+		if n.Kind != yaml.ScalarNode || !ok || err1 != nil || err2 != nil || x < 1 || x > maxFired || d <= 0 || d > actions.MaxTTL {
 			r.bad(n, "%s is %s; it must be a number up to %d and a duration, such as 5 per 1h", what, kindOf(n), maxFired)
 			return
 		}
@@ -208,10 +212,10 @@ func (r *reader) rules(n *yaml.Node, s *Set) {
 	}
 }
 
-var modes = []string{string(entropy.RuleObserve), string(entropy.RuleSuggest), string(entropy.RuleAsk), string(entropy.RuleAct)}
+var modes = []string{string(analysis.RuleObserve), string(analysis.RuleSuggest), string(analysis.RuleAsk), string(analysis.RuleAct)}
 
 func (r *reader) rule(n *yaml.Node) *Rule {
-	x := &Rule{Mode: entropy.RuleSuggest, Cooldown: DefaultCooldown, Matches: 1}
+	x := &Rule{Mode: analysis.RuleSuggest, Cooldown: DefaultCooldown, Matches: 1}
 	at := "the rule"
 	for i := 0; n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
 		if n.Content[i].Value == "name" {
@@ -235,7 +239,7 @@ func (r *reader) rule(n *yaml.Node) *Rule {
 			if n.Kind != yaml.ScalarNode || !slices.Contains(modes, n.Value) {
 				r.bad(n, "mode is %s; it must be one of %s", kindOf(n), strings.Join(modes, ", "))
 			}
-			x.Mode = entropy.RuleMode(n.Value)
+			x.Mode = analysis.RuleMode(n.Value)
 		},
 		"per": func(n *yaml.Node) {
 			if x.perCase = n.Value == "case"; n.Kind != yaml.ScalarNode || !x.perCase && n.Value != "entity" {
@@ -248,16 +252,16 @@ func (r *reader) rule(n *yaml.Node) *Rule {
 		"reversible": r.flag("reversible", &x.Reversible),
 		"do":         func(n *yaml.Node) { r.do(n, x) },
 	})
-	if err := entropy.ValidateID("name", x.Name); err != nil {
+	if err := core.ValidateID("name", x.Name); err != nil {
 		r.bad(n, "%s: a name may contain only letters, digits, '_', '-' and '.': %v", at, err)
 	}
 	if x.When == "" && !seen["when"] {
 		r.bad(n, `%s has no when; add an expression, such as kind == "supplier" && channel == "missing"`, at)
 	}
-	if !seen["do"] && x.Mode != entropy.RuleObserve {
+	if !seen["do"] && x.Mode != analysis.RuleObserve {
 		r.bad(n, "%s has no do, but its mode is %s; add a command, or set the mode to observe", at, x.Mode)
 	}
-	if x.Mode == entropy.RuleAct && !seen["reversible"] {
+	if x.Mode == analysis.RuleAct && !seen["reversible"] {
 		r.bad(n, "%s acts automatically, so it must set reversible: true or false", at)
 	}
 	return x
@@ -269,7 +273,7 @@ func (r *reader) parseFor(n *yaml.Node, x *Rule) {
 		x.Matches = k
 		return
 	}
-	if d, err := entropy.ParseDuration(n.Value); n.Kind == yaml.ScalarNode && err == nil && d > 0 && d <= 24*time.Hour {
+	if d, err := core.ParseDuration(n.Value); n.Kind == yaml.ScalarNode && err == nil && d > 0 && d <= 24*time.Hour {
 		x.Hold = d
 		return
 	}
@@ -281,15 +285,15 @@ func (r *reader) do(n *yaml.Node, x *Rule) {
 	seen := r.fields(n, "do", map[string]func(*yaml.Node){
 		"command": func(n *yaml.Node) {
 			r.text("command", &d.Command)(n)
-			if err := entropy.ValidateCommand(d.Command); err != nil {
+			if err := actions.ValidateCommand(d.Command); err != nil {
 				r.bad(n, "%v", err)
 			}
 		},
 		"priority": func(n *yaml.Node) {
 			r.text("priority", &d.Priority)(n)
 			if p, err := strconv.Atoi(d.Priority); !slices.Contains([]string{"low", "normal", "high"}, d.Priority) &&
-				(err != nil || p < entropy.MinPriority || p > entropy.MaxPriority) {
-				r.bad(n, "priority is %s; it must be low, normal, high or a number from %d to %d", kindOf(n), entropy.MinPriority, entropy.MaxPriority)
+				(err != nil || p < jobs.MinPriority || p > jobs.MaxPriority) {
+				r.bad(n, "priority is %s; it must be low, normal, high or a number from %d to %d", kindOf(n), jobs.MinPriority, jobs.MaxPriority)
 			}
 		},
 		"ttl":     r.seconds("ttl", &d.TTL),

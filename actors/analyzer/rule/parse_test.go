@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 var rewrite = flag.Bool("rewrite", false, "rewrite the golden files")
@@ -111,7 +112,7 @@ rules:
 	}
 	a := s.Rules[0]
 	if s.Zone.String() != "Europe/Berlin" || s.Storm != (Storm{Limit{7, 3 * time.Minute}, 4 * time.Minute}) || s.Effect != 5*time.Minute || s.EntityCooldown != 6*time.Minute ||
-		s.Judge != 2*time.Hour || a.Mode != entropy.RuleAsk || a.Hold != 90*time.Second || a.Cooldown != time.Minute || a.AtMost != (Limit{3, time.Hour}) ||
+		s.Judge != 2*time.Hour || a.Mode != analysis.RuleAsk || a.Hold != 90*time.Second || a.Cooldown != time.Minute || a.AtMost != (Limit{3, time.Hour}) ||
 		a.Do.Priority != "-7" || a.Do.TTL != time.Minute || a.Do.Timeout != 2*time.Minute || !a.Do.DryRun {
 		t.Errorf("%+v %+v", s, a)
 	}
@@ -146,7 +147,7 @@ func TestStandard(t *testing.T) {
 	}
 	var commands []string
 	for _, r := range s.Rules {
-		if r.Mode != entropy.RuleSuggest && !r.remedy {
+		if r.Mode != analysis.RuleSuggest && !r.remedy {
 			t.Errorf("rule %s does more than suggest", r.Name)
 		}
 		commands = append(commands, r.Do.Command)

@@ -5,12 +5,15 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // Rehearsal is the result of a dry run of a rule set.
 type Rehearsal struct {
 	Suggestions []entropy.Suggestion `json:"suggestions"` // in the order they were made
-	Report      entropy.RuleReport   `json:"report"`      // as it stands after the last row
+	Report      analysis.RuleReport  `json:"report"`      // as it stands after the last row
 }
 
 // rehearsed is the assumed duration of an action in a dry run.
@@ -24,13 +27,13 @@ func Rehearse(s *Set, rows []Row) Rehearsal {
 	var coming []Row
 	follow := func(orders []Order, at time.Time) {
 		for _, o := range orders {
-			if o.Event.Type == entropy.SuggestedType {
+			if o.Event.Type == analysis.SuggestedType {
 				made, _ := e.Suggestion(o.Event.ID, at)
 				out.Suggestions = append(out.Suggestions, made)
 			}
 			if o.Ask != nil {
-				coming = append(coming, actionRow(o.Ask, entropy.ActionStartedType, entropy.ActionStarted, at),
-					actionRow(o.Ask, entropy.ActionSucceededType, entropy.ActionSucceeded, at.Add(rehearsed)))
+				coming = append(coming, actionRow(o.Ask, actions.ActionStartedType, actions.ActionStarted, at),
+					actionRow(o.Ask, actions.ActionSucceededType, entropy.ActionSucceeded, at.Add(rehearsed)))
 			}
 		}
 	}
@@ -56,8 +59,8 @@ func Rehearse(s *Set, rows []Row) Rehearsal {
 // longestHold is the maximum of Rule.Hold.
 const longestHold = 24 * time.Hour
 
-func actionRow(s *entropy.Suggestion, typ string, state entropy.ActionState, at time.Time) Row {
+func actionRow(s *entropy.Suggestion, typ string, state actions.ActionState, at time.Time) Row {
 	attrs, _ := json.Marshal(map[string]any{"action_id": s.ActionID, "command": s.Command, "target": s.Target, "state": state}) // plain values always encode
-	return Row{at, entropy.Event{ID: string(s.ActionID) + typ, TS: at, Type: typ, EntityID: entropy.Entity(entropy.KindAction, string(s.ActionID)),
+	return Row{at, entropy.Event{ID: string(s.ActionID) + typ, TS: at, Type: typ, EntityID: core.Entity(actions.KindAction, string(s.ActionID)),
 		Source: entropy.Source{System: fabric}, Attrs: attrs}}
 }

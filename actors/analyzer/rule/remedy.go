@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
@@ -12,7 +13,7 @@ import (
 // other. Each rests on the jobs of a single tenant, so a general rule for worker anomalies must not act on it. Only
 // rules that name such a channel (called remedies) receive them.
 var namesPeerChannel = lazyregexp.New(`\bchannel\s*(==\s*|in\s*\[[^\]]*)["'](` +
-	entropy.ChannelFailing + "|" + entropy.ChannelSlow + "|" + entropy.ChannelFast + "|" + entropy.ChannelStuck + `)["']`)
+	entropy.ChannelFailing + "|" + entropy.ChannelSlow + "|" + analysis.ChannelFast + "|" + analysis.ChannelStuck + `)["']`)
 
 // namesSilence matches a rule condition that names the channel "silent", the kind "source" or a source's entity. Only such rules
 // receive the alarms about silent sources, which are not the kind of entity that a general rule was written to act on.

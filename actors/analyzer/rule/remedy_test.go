@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 func tagged(tags map[string]string) func(*entropy.Event, map[string]any) {
@@ -25,7 +26,7 @@ rules:
 func TestOneTenantsRemedyDoesNotDelayAnothers(t *testing.T) {
 	w := newWorld(t, string(Standard()))
 	for i := range 2 * DefaultStorm {
-		w.deviate(fmt.Sprint("job:", i), "attempt", entropy.ChannelStuck, tagged(map[string]string{"restart": "true"}))
+		w.deviate(fmt.Sprint("job:", i), "attempt", analysis.ChannelStuck, tagged(map[string]string{"restart": "true"}))
 	}
 	w.pass(time.Second)
 	for _, tenant := range []string{"a", "b"} {
@@ -34,7 +35,7 @@ func TestOneTenantsRemedyDoesNotDelayAnothers(t *testing.T) {
 	}
 	acted := 0
 	for _, s := range w.engine.Suggestions(entropy.SuggestionFilter{}, w.now) {
-		if s.Mode == entropy.RuleAct {
+		if s.Mode == analysis.RuleAct {
 			acted++
 		}
 	}
@@ -47,7 +48,7 @@ func TestRemediesCanBeLoweredToSuggestions(t *testing.T) {
 	w := newWorld(t, string(Standard()))
 	w.engine.SuggestRemedies(true)
 	w.deviate("worker:w1", "attempt", entropy.ChannelSlow)
-	w.deviate("job:1", "attempt", entropy.ChannelStuck, tagged(map[string]string{"restart": "false"}))
+	w.deviate("job:1", "attempt", analysis.ChannelStuck, tagged(map[string]string{"restart": "false"}))
 	w.pass(time.Minute)
 	w.want("mark-slow-worker suggest worker:w1")
 }
@@ -65,7 +66,7 @@ func TestRemediesStartNoStorm(t *testing.T) {
 }
 
 func TestARuleSeesThePeerChannelThatItNames(t *testing.T) {
-	for _, channel := range []string{entropy.ChannelFailing, entropy.ChannelSlow, entropy.ChannelFast, entropy.ChannelStuck} {
+	for _, channel := range []string{entropy.ChannelFailing, entropy.ChannelSlow, analysis.ChannelFast, analysis.ChannelStuck} {
 		w := newWorld(t, fmt.Sprintf(`rules: [{name: %s, when: 'channel == %[1]q', do: {command: drain_worker}}]`, channel))
 		w.deviate("worker:w1", "attempt", channel)
 		w.pass(time.Minute)

@@ -7,14 +7,15 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 const maxShown = 100 // entities and held-back deviations listed per rule
 
 // Report returns the status of the rules at t. The caller fills in the file name and load time.
-func (e *Engine) Report(t time.Time) entropy.RuleReport {
-	rep := entropy.RuleReport{Digest: e.set.Digest, Deviations: e.deviations, Rules: []entropy.RuleStatus{}, Harm: []entropy.HarmReport{}, Worth: e.worth()}
-	rep.Storm = entropy.StormReport{AtMost: e.set.Storm.AtMost, Window: entropy.Duration(e.set.Storm.Per),
+func (e *Engine) Report(t time.Time) analysis.RuleReport {
+	rep := analysis.RuleReport{Digest: e.set.Digest, Deviations: e.deviations, Rules: []analysis.RuleStatus{}, Harm: []analysis.HarmReport{}, Worth: e.worth()}
+	rep.Storm = analysis.StormReport{AtMost: e.set.Storm.AtMost, Window: entropy.Duration(e.set.Storm.Per),
 		Within: e.fired(e.set.Storm.Per, t, (*firing).storms)}
 	if n := len(e.storms); n > 0 && e.storms[n-1].until.IsZero() {
 		since := e.storms[n-1].from
@@ -22,27 +23,27 @@ func (e *Engine) Report(t time.Time) entropy.RuleReport {
 	}
 	for _, r := range e.set.Rules {
 		c := e.counts[r.Name]
-		rep.Rules = append(rep.Rules, entropy.RuleStatus{Name: r.Name, When: r.When, Mode: r.Mode, Command: r.Do.Command, Matched: c.matched, Fired: c.fired,
+		rep.Rules = append(rep.Rules, analysis.RuleStatus{Name: r.Name, When: r.When, Mode: r.Mode, Command: r.Do.Command, Matched: c.matched, Fired: c.fired,
 			Suppressed: maps.Clone(c.suppressed), Errors: c.errors, LastError: c.lastError, Warning: r.Do.recipientProblem(),
 			Entities: e.entities(r, t), HeldBack: slices.Clone(c.heldBack)})
 	}
 	for _, k := range e.harmKeys() {
 		h := e.harm[k]
 		b, w, s := h.tally()
-		rep.Harm = append(rep.Harm, entropy.HarmReport{Rule: k.Rule, Command: k.Command, Kind: k.Kind, Better: b, Worse: w, Same: s,
+		rep.Harm = append(rep.Harm, analysis.HarmReport{Rule: k.Rule, Command: k.Command, Kind: k.Kind, Better: b, Worse: w, Same: s,
 			Evidence: evidence(w, w+b), Demoted: h.isDemoted(t)})
 	}
 	return rep
 }
 
 // entities returns a rule's state for each entity that is pending or cooling down.
-func (e *Engine) entities(r *Rule, t time.Time) []entropy.RuleEntityState {
-	all := []entropy.RuleEntityState{}
+func (e *Engine) entities(r *Rule, t time.Time) []analysis.RuleEntityState {
+	all := []analysis.RuleEntityState{}
 	for k, m := range e.machines.NewestFirst() {
 		if k.rule != r.Name {
 			continue
 		}
-		st := entropy.RuleEntityState{Entity: k.entity, State: "pending", Since: m.since, Until: m.due, Matches: m.matches}
+		st := analysis.RuleEntityState{Entity: k.entity, State: "pending", Since: m.since, Until: m.due, Matches: m.matches}
 		if !m.until.IsZero() {
 			st.State, st.Until = "cooling", m.until
 		}
@@ -68,8 +69,8 @@ func (e *Engine) shown(s *entropy.Suggestion, t time.Time) entropy.Suggestion {
 	if a, ok := e.acts.Peek(s.ActionID); ok && a.asked {
 		c.Outcome = a.state
 	}
-	if c.State == entropy.SuggestionOpen && t.Sub(c.At) > entropy.SuggestionTTL {
-		c.State = entropy.SuggestionExpired
+	if c.State == analysis.SuggestionOpen && t.Sub(c.At) > analysis.SuggestionTTL {
+		c.State = analysis.SuggestionExpired
 	}
 	if a, ok := e.acts.Peek(s.ActionID); ok && a.judged {
 		for _, v := range e.harmOf(a.harmKey()).verdicts {

@@ -3,7 +3,7 @@ package rule
 import (
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // Limits of a file of rules.
@@ -61,7 +61,7 @@ var flood = Limit{AtMost: 100, Per: time.Hour}
 type Rule struct {
 	Name       string
 	When       string // the expression's text
-	Mode       entropy.RuleMode
+	Mode       analysis.RuleMode
 	Cooldown   time.Duration // minimum time between firings for one entity
 	AtMost     Limit         // rate limit across all entities
 	Matches    int           // matches per entity needed to fire; 1 fires on the first

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // Everything is the entity of events about all rules.
@@ -37,7 +38,7 @@ func (e *Engine) beginStorm(s *entropy.Suggestion, t time.Time) Order {
 	at := stormAttrs{State: "began", Began: t.UTC(), At: t.UTC(), AtMost: e.set.Storm.AtMost, Window: entropy.Duration(e.set.Storm.Per), Rule: s.Rule,
 		Why: fmt.Sprintf("%d actions were asked for within %v, and rule %s wants another: all rules only suggest now, until none has wanted to act for %v",
 			e.set.Storm.AtMost, e.set.Storm.Per, s.Rule, e.set.Storm.Quiet)}
-	o := Order{Event: event(digest("storm-", "began", t.UTC().Format(time.RFC3339Nano)), entropy.RuleStormType, Everything, "", s.DeviationID, t, nil, at)}
+	o := Order{Event: event(digest("storm-", "began", t.UTC().Format(time.RFC3339Nano)), analysis.RuleStormType, Everything, "", s.DeviationID, t, nil, at)}
 	e.Recall(&o.Event)
 	return o
 }
@@ -54,7 +55,7 @@ func (e *Engine) endStorm(t time.Time) []Order {
 	}
 	at := stormAttrs{State: "ended", Began: p.from.UTC(), At: over.UTC(), AtMost: e.set.Storm.AtMost, Window: entropy.Duration(e.set.Storm.Per),
 		Why: fmt.Sprintf("no rule has wanted to act for %v: each goes as far again as it says", e.set.Storm.Quiet)}
-	o := Order{Event: event(digest("storm-", "ended", p.from.UTC().Format(time.RFC3339Nano)), entropy.RuleStormType, Everything, "", "", over, nil, at)}
+	o := Order{Event: event(digest("storm-", "ended", p.from.UTC().Format(time.RFC3339Nano)), analysis.RuleStormType, Everything, "", "", over, nil, at)}
 	e.Recall(&o.Event)
 	return []Order{o}
 }

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -34,7 +37,7 @@ func (r *Rule) suggestion(d *deviation, v *env, t time.Time) (s *entropy.Suggest
 		DeviationID: d.event.ID, CorrelationID: d.event.CorrelationID, Entity: d.event.EntityID, Step: d.Step, Channel: d.Channel, Bits: d.Bits,
 		Command: r.Do.Command, Target: d.event.EntityID, Priority: r.Do.Priority, TTL: int64(r.Do.TTL / time.Second), Timeout: int64(r.Do.Timeout / time.Second),
 		DryRun: r.Do.DryRun, Reversible: r.Reversible}
-	if tenant := d.event.Tags["tenant"]; entropy.ValidateID("tenant", tenant) == nil {
+	if tenant := d.event.Tags["tenant"]; core.ValidateID("tenant", tenant) == nil {
 		s.Tenant = tenant
 	}
 	if r.Do.entity != nil {
@@ -72,12 +75,12 @@ func suggestionEvent(s *entropy.Suggestion) entropy.Event {
 	if s.Tenant != "" {
 		tags["tenant"] = s.Tenant
 	}
-	return event(s.ID, entropy.SuggestedType, s.Entity, s.CorrelationID, s.DeviationID, s.At, tags, s)
+	return event(s.ID, analysis.SuggestedType, s.Entity, s.CorrelationID, s.DeviationID, s.At, tags, s)
 }
 
 // retries holds the retry policies of the commands that get more than one attempt. A message is repeated until the
 // action's TTL ends, unless it may have arrived.
-var retries = map[string]entropy.ActionRetry{
+var retries = map[string]actions.ActionRetry{
 	"notify_supplier": {Max: 20, Initial: entropy.Duration(2 * time.Second), Cap: entropy.Duration(time.Hour), NonRetryable: []string{"outcome_unknown"}},
 }
 
@@ -91,12 +94,12 @@ func Request(s *entropy.Suggestion) (entropy.ActionRequest, error) {
 	if s.Tenant != "" {
 		tags["tenant"] = s.Tenant
 	}
-	attrs, err := json.Marshal(&entropy.ActionSpec{Command: s.Command, Args: s.Args, Retry: retries[s.Command],
-		TTL: s.TTL, Timeout: s.Timeout, DryRun: s.DryRun, Approval: s.Mode == entropy.RuleAsk})
+	attrs, err := json.Marshal(&actions.ActionSpec{Command: s.Command, Args: s.Args, Retry: retries[s.Command],
+		TTL: s.TTL, Timeout: s.Timeout, DryRun: s.DryRun, Approval: s.Mode == analysis.RuleAsk})
 	if err != nil {
 		return entropy.ActionRequest{}, fmt.Errorf("encode the action of suggestion %s: %w", s.ID, err)
 	}
-	e := entropy.Event{ID: string(s.ActionID), TS: s.At, Type: entropy.ActionRequestedType, EntityID: s.Target, CausationID: s.DeviationID,
+	e := entropy.Event{ID: string(s.ActionID), TS: s.At, Type: actions.ActionRequestedType, EntityID: s.Target, CausationID: s.DeviationID,
 		IdempotencyKey: "rule:" + s.ID, Source: entropy.Source{System: fabric, NS: map[string]string{"component": Component}}, Tags: tags, Attrs: attrs}
 	if len(s.CorrelationID) <= maxKey {
 		e.CorrelationID = s.CorrelationID
@@ -113,10 +116,10 @@ func (e *Engine) recallSuggestion(ev *entropy.Event) {
 	if _, known := e.suggestions.Peek(ev.ID); known || json.Unmarshal(ev.Attrs, s) != nil || s.ID != ev.ID {
 		return
 	}
-	s.State = entropy.SuggestionOpen
-	acting := s.Mode == entropy.RuleAsk || s.Mode == entropy.RuleAct
+	s.State = analysis.SuggestionOpen
+	acting := s.Mode == analysis.RuleAsk || s.Mode == analysis.RuleAct
 	if acting {
-		s.State = entropy.SuggestionRequested
+		s.State = analysis.SuggestionRequested
 	}
 	e.suggestions.Put(s.ID, s)
 	if acting {
@@ -139,19 +142,19 @@ func (e *Engine) recallAnswer(ev *entropy.Event) {
 		return
 	}
 	s, ok := e.suggestions.Peek(a.Suggestion)
-	if !ok || ev.Type != entropy.SuggestionRefusedType && s.State != entropy.SuggestionOpen {
+	if !ok || ev.Type != analysis.SuggestionRefusedType && s.State != analysis.SuggestionOpen {
 		return
 	}
 	s.By, s.Message = a.By, a.Message
 	switch ev.Type {
-	case entropy.SuggestionAcceptedType:
-		s.State = entropy.SuggestionRequested
+	case analysis.SuggestionAcceptedType:
+		s.State = analysis.SuggestionRequested
 		e.note(firing{a.At, s, true})
 		e.decided(s, a.At)
-	case entropy.SuggestionDismissedType:
-		s.State = entropy.SuggestionDismissed
+	case analysis.SuggestionDismissedType:
+		s.State = analysis.SuggestionDismissed
 	default:
-		s.State = entropy.SuggestionRefused
+		s.State = analysis.SuggestionRefused
 	}
 }
 
@@ -166,8 +169,8 @@ func (e *Engine) answer(typ string, s *entropy.Suggestion, by, message string, t
 func (e *Engine) withdraw(x *spell) {
 	for _, id := range x.causes {
 		for _, r := range e.set.Rules {
-			if s, ok := e.suggestions.Peek(digest("sug-", r.Name, id)); ok && s.State == entropy.SuggestionOpen {
-				s.State, s.Message = entropy.SuggestionExpired, "its anomaly has ended"
+			if s, ok := e.suggestions.Peek(digest("sug-", r.Name, id)); ok && s.State == analysis.SuggestionOpen {
+				s.State, s.Message = analysis.SuggestionExpired, "its anomaly has ended"
 			}
 		}
 	}
@@ -178,8 +181,8 @@ func (e *Engine) answerable(id string, t time.Time) (*entropy.Suggestion, error)
 	if !ok {
 		return nil, entropy.Errorf(entropy.CodeNotFound, "suggestion %.100q not found", id).WithHint("list suggestions with entropy suggestions")
 	}
-	if e.shown(s, t).State == entropy.SuggestionExpired {
-		why := cmp.Or(s.Message, fmt.Sprint("it is older than ", entropy.SuggestionTTL))
+	if e.shown(s, t).State == analysis.SuggestionExpired {
+		why := cmp.Or(s.Message, fmt.Sprint("it is older than ", analysis.SuggestionTTL))
 		return nil, entropy.Errorf(entropy.CodeConflict, "the suggestion %s has expired: %s", id, why).
 			WithHint("if the action is still needed, request it directly with entropy actions request")
 	}
@@ -193,13 +196,13 @@ func (e *Engine) Accept(id, by string, t time.Time) (entropy.Suggestion, []Order
 	switch {
 	case err != nil:
 		return entropy.Suggestion{}, nil, err
-	case s.State == entropy.SuggestionRequested:
+	case s.State == analysis.SuggestionRequested:
 		return e.shown(s, t), nil, nil
-	case s.State != entropy.SuggestionOpen:
+	case s.State != analysis.SuggestionOpen:
 		return entropy.Suggestion{}, nil, entropy.Errorf(entropy.CodeConflict, "the suggestion %s is %s", id, s.State).
 			WithHint("request the action directly with entropy actions request")
 	}
-	o := e.answer(entropy.SuggestionAcceptedType, s, by, "", t)
+	o := e.answer(analysis.SuggestionAcceptedType, s, by, "", t)
 	o.Ask = s
 	return e.shown(s, t), []Order{o}, nil
 }
@@ -211,23 +214,23 @@ func (e *Engine) Dismiss(id, by string, t time.Time) (entropy.Suggestion, []Orde
 	switch {
 	case err != nil:
 		return entropy.Suggestion{}, nil, err
-	case s.State == entropy.SuggestionDismissed:
+	case s.State == analysis.SuggestionDismissed:
 		return e.shown(s, t), nil, nil
-	case s.State != entropy.SuggestionOpen:
+	case s.State != analysis.SuggestionOpen:
 		return entropy.Suggestion{}, nil, entropy.Errorf(entropy.CodeConflict, "the suggestion %s is %s: its action was already requested", id, s.State).
 			WithHint("cancel the action with entropy actions cancel %s", s.ActionID)
 	}
-	o := e.answer(entropy.SuggestionDismissedType, s, by, "", t)
+	o := e.answer(analysis.SuggestionDismissedType, s, by, "", t)
 	return e.shown(s, t), []Order{o}, nil
 }
 
 // Refused records that the request for a suggestion's action failed permanently.
 func (e *Engine) Refused(id, why string, t time.Time) []Order {
 	s, ok := e.suggestions.Peek(id)
-	if !ok || s.State == entropy.SuggestionRefused {
+	if !ok || s.State == analysis.SuggestionRefused {
 		return nil
 	}
-	return []Order{e.answer(entropy.SuggestionRefusedType, s, "", human.Cut(why, MaxText), t)}
+	return []Order{e.answer(analysis.SuggestionRefusedType, s, "", human.Cut(why, MaxText), t)}
 }
 
 // Unasked returns orders for the actions that were decided on but have no recorded request, as happens if the control
@@ -236,17 +239,18 @@ func (e *Engine) Refused(id, why string, t time.Time) []Order {
 func (e *Engine) Unasked(t time.Time) (orders []Order) {
 	var old []*entropy.Suggestion
 	for _, s := range e.suggestions.OldestFirst() {
-		if a, ok := e.acts.Peek(s.ActionID); !ok || a.asked || s.State != entropy.SuggestionRequested {
+		if a, ok := e.acts.Peek(s.ActionID); !ok || a.asked || s.State != analysis.SuggestionRequested {
 			continue
 		}
-		if ttl := (&entropy.ActionSpec{TTL: s.TTL}).TTLOrDefault(); t.Sub(s.At) > max(ttl, entropy.DefaultTTL) && s.By == "" {
+		if ttl := (&actions.ActionSpec{TTL: s.TTL}).TTLOrDefault(); t.Sub(s.At) > max(ttl, actions.DefaultTTL) && s.By == "" {
 			old = append(old, s)
 			continue
 		}
 		orders = append(orders, Order{Event: suggestionEvent(s), Ask: s}) // the event is already recorded, so the ledger will skip it
 	}
 	for _, s := range old {
-		orders = append(orders, e.answer(entropy.SuggestionRefusedType, s, "", "the control plane stopped before its action was asked for, and was away too long", t))
+		orders = append(orders, e.answer(analysis.SuggestionRefusedType, s, "",
+			"the control plane stopped before its action was asked for, and was away too long", t))
 	}
 	return orders
 }

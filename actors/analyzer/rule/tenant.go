@@ -4,11 +4,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // tenantCommands are Entropy's commands whose arguments can name a tenant.
-var tenantCommands = []string{"submit_job", entropy.CommandForEach, entropy.CommandQuarantineForTenant, entropy.CommandMarkSlow}
+var tenantCommands = []string{"submit_job", actions.CommandForEach, analysis.CommandQuarantineForTenant, analysis.CommandMarkSlow}
 
 // tenantKeys are the names of the arguments that lead to that tenant.
 var tenantKeys = []string{"tenant", "spec", "action", "on_failure", "args"}

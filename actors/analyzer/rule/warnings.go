@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/format/spelling"
 )
@@ -19,14 +20,14 @@ import (
 var channels = []string{
 	detect.Location, detect.Shape, detect.Spread, detect.Tail, analyzer.Run, analyzer.Outcome, analyzer.Transition, analyzer.Unseen, analyzer.Sequence,
 	analyzer.Late, analyzer.Missing, incident.Silent, analyzer.Stalled, analyzer.Skipped, analyzer.Absent, analyzer.Schedule, analyzer.Value,
-	entropy.ChannelFailing, entropy.ChannelSlow, entropy.ChannelFast, entropy.ChannelStuck,
+	entropy.ChannelFailing, entropy.ChannelSlow, analysis.ChannelFast, analysis.ChannelStuck,
 }
 
 // defaultRemedies lists the default rules that make up self-healing.
 var defaultRemedies = []struct{ channel, fault, rule string }{
 	{entropy.ChannelFailing, "failing workers", "quarantine-failing-worker"},
 	{entropy.ChannelSlow, "slow workers", "mark-slow-worker"},
-	{entropy.ChannelStuck, "stuck jobs", "restart-stuck-job"},
+	{analysis.ChannelStuck, "stuck jobs", "restart-stuck-job"},
 }
 
 // healing lists the commands that can take the place of a remedy.
@@ -34,7 +35,7 @@ var healing = []string{"quarantine_for_tenant", "quarantine_worker", "drain_work
 
 // Warnings returns what valid rules probably do by mistake: a sentence for each rule's own warning and each unknown channel,
 // and one if they lack a remedy of the default rules.
-func Warnings(rules []entropy.RuleStatus) (all []string) {
+func Warnings(rules []analysis.RuleStatus) (all []string) {
 	healed := map[string]bool{}
 	for i := range rules {
 		r := &rules[i]
@@ -42,7 +43,7 @@ func Warnings(rules []entropy.RuleStatus) (all []string) {
 			all = append(all, fmt.Sprintf("rule %s can send nothing to an actor: %s", r.Name, r.Warning))
 		}
 		for _, name := range namedChannels(r.When) {
-			healed[name] = healed[name] || r.Mode != entropy.RuleObserve && slices.Contains(healing, r.Command)
+			healed[name] = healed[name] || r.Mode != analysis.RuleObserve && slices.Contains(healing, r.Command)
 			if !slices.Contains(channels, name) {
 				all = append(all, fmt.Sprintf("rule %s: no anomaly has the channel %.60q; %s", r.Name, name, advise(name)))
 			}

@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
-func standardRules(t *testing.T) []entropy.RuleStatus {
+func standardRules(t *testing.T) []analysis.RuleStatus {
 	t.Helper()
 	set, err := Parse(Standard())
 	if err != nil {
@@ -30,7 +30,7 @@ func TestUnknownChannels(t *testing.T) {
 		`!("outcomes" in channels)`:                    "did you mean outcome?",
 		`tags.channel == "overdue" && kind == "other"`: "the channels are location, ",
 	} {
-		got := Warnings(append(standardRules(t), entropy.RuleStatus{Name: "r", When: when}))
+		got := Warnings(append(standardRules(t), analysis.RuleStatus{Name: "r", When: when}))
 		if len(got) != min(1, len(want)) || want != "" && !strings.Contains(got[0], want) {
 			t.Errorf("%s: %q", when, got)
 		}
@@ -41,7 +41,7 @@ func TestUnknownChannels(t *testing.T) {
 func TestMissingRemedies(t *testing.T) {
 	for _, r := range defaultRemedies {
 		rules := standardRules(t)
-		i := slices.IndexFunc(rules, func(x entropy.RuleStatus) bool { return x.Name == r.rule })
+		i := slices.IndexFunc(rules, func(x analysis.RuleStatus) bool { return x.Name == r.rule })
 		rules[i].Command = "notify_supplier"
 		if got := Warnings(rules); len(got) != 1 || !strings.Contains(got[0], "off for "+r.fault+", because") || !strings.Contains(got[0], "copy "+r.rule+" from") {
 			t.Errorf("%s: %q", r.rule, got)

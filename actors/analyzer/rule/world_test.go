@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // world simulates what surrounds an engine in the control plane: the ledger, the actions and the loop that runs the
@@ -69,7 +71,7 @@ func (w *world) recover(entity, step, channel string, ofCase ...string) {
 	w.put(w.now, entropy.Event{ID: fmt.Sprintf("rec-%d", w.n), TS: w.now, Type: RecoveredType, EntityID: entity, CorrelationID: strings.Join(ofCase, ""), Source: entropy.Source{System: "entropy"}, Attrs: attrs})
 }
 
-func (w *world) action(at time.Time, typ string, s *entropy.Suggestion, state entropy.ActionState) entropy.Event {
+func (w *world) action(at time.Time, typ string, s *entropy.Suggestion, state actions.ActionState) entropy.Event {
 	request, err := Request(s)
 	if err != nil {
 		w.t.Fatal(err)
@@ -100,7 +102,7 @@ func (w *world) perform(orders []Order) bool {
 		w.acted = append(w.acted, s)
 		w.put(w.now, w.action(w.now, "action.requested", s, "requested"))
 		w.planned = append(w.planned, Row{w.now.Add(time.Second), w.action(w.now.Add(time.Second), "action.started", s, "started")},
-			Row{w.now.Add(30 * time.Second), w.action(w.now.Add(30*time.Second), "action."+w.outcome(s), s, entropy.ActionState(w.outcome(s)))})
+			Row{w.now.Add(30 * time.Second), w.action(w.now.Add(30*time.Second), "action."+w.outcome(s), s, actions.ActionState(w.outcome(s)))})
 	}
 	return true
 }
@@ -178,7 +180,7 @@ func (w *world) events(typ string) (n int) {
 // decided returns the suggestions in the ledger, each as rule/mode/entity, in order.
 func (w *world) decided() (all []string) {
 	for _, r := range w.rows {
-		if r.Event.Type == entropy.SuggestedType {
+		if r.Event.Type == analysis.SuggestedType {
 			var s entropy.Suggestion
 			if err := json.Unmarshal(r.Event.Attrs, &s); err != nil {
 				w.t.Fatal(err)

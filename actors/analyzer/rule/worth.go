@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // minUntreated is the number of deviations that must have ended without an action to estimate their usual duration.
@@ -22,7 +23,7 @@ type worthKey struct{ command, kind, channel string }
 //
 // Recall is the number of good actions divided by the number of deviations that needed an action. A deviation needed
 // one if it got a good action, or if it got none and outlasted the median age at which actions are requested.
-func (e *Engine) worth() []entropy.WorthReport {
+func (e *Engine) worth() []analysis.WorthReport {
 	untreated := make(map[worthKey][]float64) // seconds
 	treated := make(map[worthKey][]*spell)
 	for _, s := range e.ended {
@@ -37,11 +38,11 @@ func (e *Engine) worth() []entropy.WorthReport {
 			treated[k] = append(treated[k], s)
 		}
 	}
-	all := []entropy.WorthReport{}
+	all := []analysis.WorthReport{}
 	for k, spells := range treated {
 		all = append(all, k.worth(spells, untreated[worthKey{kind: k.kind, channel: k.channel}]))
 	}
-	slices.SortFunc(all, func(a, b entropy.WorthReport) int {
+	slices.SortFunc(all, func(a, b analysis.WorthReport) int {
 		return cmp.Or(cmp.Compare(a.Command, b.Command), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Channel, b.Channel))
 	})
 	return all
@@ -57,8 +58,8 @@ func (s *spell) treatedWith(command string) *act {
 	return nil
 }
 
-func (k worthKey) worth(spells []*spell, untreated []float64) entropy.WorthReport {
-	w := entropy.WorthReport{Command: k.command, Kind: k.kind, Channel: k.channel, Treated: len(spells), Untreated: len(untreated)}
+func (k worthKey) worth(spells []*spell, untreated []float64) analysis.WorthReport {
+	w := analysis.WorthReport{Command: k.command, Kind: k.kind, Channel: k.channel, Treated: len(spells), Untreated: len(untreated)}
 	if len(untreated) < minUntreated {
 		return w
 	}

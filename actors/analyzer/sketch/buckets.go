@@ -4,24 +4,24 @@ import (
 	"math"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // Growth is the ratio of neighboring bucket bounds. Baselines built with different ratios are incompatible.
-const Growth = entropy.LatencyGrowth
+const Growth = core.LatencyGrowth
 
 // Buckets is the number of buckets up to 28 days. Use Size for a slice that holds every bucket.
-const Buckets = entropy.LatencyBuckets
+const Buckets = core.LatencyBuckets
 
 // Size is the number of buckets of durations: 0 holds everything up to Unit, the last
 // everything above 11 years.
-const Size = entropy.DurationBuckets
+const Size = core.DurationBuckets
 
 // Unit is the upper bound of bucket 0. Zero and negative durations are in it.
-const Unit = entropy.LatencyUnit
+const Unit = core.LatencyUnit
 
 // Bucket returns the bucket of d, from 0 to Size-1.
-func Bucket(d time.Duration) int { return entropy.DurationBucket(d) }
+func Bucket(d time.Duration) int { return core.DurationBucket(d) }
 
 // Bounds returns the range (from, to] of bucket b.
 func Bounds(b int) (from, to time.Duration) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // proves E-4: a slow run is detected however rarely its job runs. Runs that are not slow enough for an alarm on their
@@ -102,7 +103,7 @@ func TestScheduleMoves(t *testing.T) {
 			}
 		}
 		found := s.alarms()[Quiet]
-		if g := entropy.GroupDeviations(found); len(g) != 1 || !strings.Contains(g[0].Why[0], "the schedule has moved to 08:16") || g[0].Last.After(monday.AddDate(0, 0, 45)) {
+		if g := analysis.GroupDeviations(found); len(g) != 1 || !strings.Contains(g[0].Why[0], "the schedule has moved to 08:16") || g[0].Last.After(monday.AddDate(0, 0, 45)) {
 			t.Errorf("from %v: %v", was, told(found))
 		}
 	}

@@ -16,14 +16,15 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 )
 
 // Journal is the part of the journal that a [Registry] uses.
 type Journal interface {
-	Append(ctx context.Context, changes ...entropy.Change) (entropy.Position, error)
-	Documents(ctx context.Context, kind string, f func(entropy.Document) error) error
+	Append(ctx context.Context, changes ...core.Change) (entropy.Position, error)
+	Documents(ctx context.Context, kind string, f func(core.Document) error) error
 	ClusterID() string
 }
 
@@ -59,7 +60,7 @@ func (r *Registry) Adopt(ctx context.Context, w entropy.WorkerID, reported []job
 		if a.UID <= 0 || r.used[a.UID] || len(r.used) >= maxAdopted {
 			continue
 		}
-		valid := entropy.ValidateID("tenant", a.Tenant) == nil && (a.User == "" || entropy.ValidateID("user", a.User) == nil)
+		valid := core.ValidateID("tenant", a.Tenant) == nil && (a.User == "" || core.ValidateID("user", a.User) == nil)
 		if !valid || a.Cluster != r.Journal.ClusterID() || r.find(a, within) != 0 {
 			a = jobs.Account{UID: a.UID}
 		}
@@ -117,7 +118,7 @@ func (r *Registry) find(owner jobs.Account, within uidrange.Range) int {
 func (r *Registry) load(ctx context.Context) (uidrange.Range, error) {
 	if r.used == nil {
 		r.used, r.uids = map[int]bool{}, map[jobs.Account][]int{}
-		if err := r.Journal.Documents(ctx, jobs.KindAccount, func(d entropy.Document) error { r.index(*d.(*jobs.Account)); return nil }); err != nil {
+		if err := r.Journal.Documents(ctx, jobs.KindAccount, func(d core.Document) error { r.index(*d.(*jobs.Account)); return nil }); err != nil {
 			r.used = nil
 			return uidrange.Range{}, fmt.Errorf("read the accounts: %w", err)
 		}
@@ -143,7 +144,7 @@ func (r *Registry) record(ctx context.Context, a jobs.Account) error {
 	entity, _ := a.Entity()
 	event := entropy.Event{ID: entropy.NewID(), TS: r.Now().UTC().Truncate(time.Millisecond), Type: jobs.AccountAllotted,
 		Source: entropy.Source{System: "entropy"}, Attrs: attrs, Schema: 1}
-	if _, err := r.Journal.Append(context.WithoutCancel(ctx), entropy.Change{Entity: entity, Events: []entropy.Event{event}, State: &a}); err != nil {
+	if _, err := r.Journal.Append(context.WithoutCancel(ctx), core.Change{Entity: entity, Events: []entropy.Event{event}, State: &a}); err != nil {
 		r.used = nil // the outcome may be unknown, so read the journal again
 		return fmt.Errorf("record UID %d: %w", a.UID, err)
 	}

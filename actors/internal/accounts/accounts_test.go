@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/accounts"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
@@ -18,8 +19,8 @@ func open(store *memjournal.Store, uids string) *accounts.Registry {
 	return &accounts.Registry{Journal: memjournal.Open(store), Now: time.Now, Policy: func() *entropy.Policy { return &entropy.Policy{UIDRange: uids} }}
 }
 
-func fill(r *accounts.Registry, submitter, tenant string) entropy.Assignment {
-	return r.Fill(context.Background(), []entropy.Assignment{{Submitter: submitter, Spec: entropy.JobSpec{Tenant: tenant}}})[0]
+func fill(r *accounts.Registry, submitter, tenant string) jobs.Assignment {
+	return r.Fill(context.Background(), []jobs.Assignment{{Submitter: submitter, Spec: entropy.JobSpec{Tenant: tenant}}})[0]
 }
 
 func uid(r *accounts.Registry, user string) int { return fill(r, "person:"+user, "lab").Account.UID }
@@ -59,7 +60,7 @@ func TestRemovedUsersJobsKeepTheOldAccount(t *testing.T) {
 	}
 	old := fill(r, "person:alice", "").Account.UID
 	added = append(added, time.Unix(200, 0))
-	got := r.Fill(t.Context(), []entropy.Assignment{{JobID: "old", Submitter: "person:alice"}, {JobID: "new", Submitter: "person:alice"},
+	got := r.Fill(t.Context(), []jobs.Assignment{{JobID: "old", Submitter: "person:alice"}, {JobID: "new", Submitter: "person:alice"},
 		{JobID: "new", Submitter: "person:alice", Spec: entropy.JobSpec{Array: &entropy.ArrayMember{Of: "old"}}}})
 	if got[0].Account.UID != old || got[1].Account.UID == old || got[2].Account.UID != old {
 		t.Errorf("old UID %d; old job %+v, new job %+v, late member of an old array %+v", old, got[0].Account, got[1].Account, got[2].Account)
@@ -106,7 +107,7 @@ func TestReportsChangeNoAccount(t *testing.T) {
 
 type fullJournal struct{ accounts.Journal }
 
-func (fullJournal) Append(context.Context, ...entropy.Change) (entropy.Position, error) {
+func (fullJournal) Append(context.Context, ...core.Change) (entropy.Position, error) {
 	return entropy.Position{}, errors.New("disk full")
 }
 

@@ -12,7 +12,7 @@ import (
 
 // Fill returns a copy of the assignments in which each command has its Account, or else its AccountError. An
 // assignment without a job ID stands for a job that is about to be submitted.
-func (r *Registry) Fill(ctx context.Context, list []entropy.Assignment) []entropy.Assignment {
+func (r *Registry) Fill(ctx context.Context, list []jobs.Assignment) []jobs.Assignment {
 	list = slices.Clone(list)
 	created := map[entropy.JobID]time.Time{"": r.Now()}
 	for i := range list {
@@ -33,7 +33,7 @@ func (r *Registry) Fill(ctx context.Context, list []entropy.Assignment) []entrop
 
 // ownerOf returns a job's account without its UID. The jobs of a tenant that no user owns share one account, which
 // therefore outlasts tokens and schedules. The map caches the creation times of jobs and arrays.
-func (r *Registry) ownerOf(ctx context.Context, a *entropy.Assignment, created map[entropy.JobID]time.Time) (jobs.Account, error) {
+func (r *Registry) ownerOf(ctx context.Context, a *jobs.Assignment, created map[entropy.JobID]time.Time) (jobs.Account, error) {
 	owner := jobs.Account{Cluster: r.Journal.ClusterID(), Tenant: rights.Tenant(&a.Spec)}
 	name, person := rights.User(a.Submitter)
 	if !person {

@@ -13,32 +13,35 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/action"
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/sendactor"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // eachIssuedAction calls f with every unfinished action whose command this control plane sends to executors.
-func (s *Service) eachIssuedAction(f func(*entropy.Action)) error {
-	return s.eachOpenAction(func(a *entropy.Action) {
+func (s *Service) eachIssuedAction(f func(*actions.Action)) error {
+	return s.eachOpenAction(func(a *actions.Action) {
 		if s.issues(a.Spec.Command) {
 			f(a)
 		}
 	})
 }
 
-func (s *Service) commandPolicy(name string) entropy.CommandPolicy {
+func (s *Service) commandPolicy(name string) actions.CommandPolicy {
 	return s.cfg.Policy().Command(name)
 }
 
 // openStates are the states of unfinished actions.
-var openStates = []entropy.ActionState{entropy.ActionRequested, entropy.ActionAwaiting, entropy.ActionAccepted, entropy.ActionStarted, entropy.ActionRetrying}
+var openStates = []actions.ActionState{actions.ActionRequested, actions.ActionAwaiting, actions.ActionAccepted, actions.ActionStarted, actions.ActionRetrying}
 
-var endStates = []entropy.ActionState{entropy.ActionSucceeded, entropy.ActionFailed, entropy.ActionCanceled}
+var endStates = []actions.ActionState{entropy.ActionSucceeded, actions.ActionFailed, actions.ActionCanceled}
 
 // eachOpenAction calls f with every action that has not ended, the oldest first.
-func (s *Service) eachOpenAction(f func(*entropy.Action)) error {
-	var all []*entropy.Action
+func (s *Service) eachOpenAction(f func(*actions.Action)) error {
+	var all []*actions.Action
 	for a, err := range pages.Actions(context.Background(), s.cfg.Journal.Actions, entropy.ActionFilter{States: openStates}) {
 		if err != nil {
 			return err
@@ -57,7 +60,7 @@ func (s *Service) eachOpenAction(f func(*entropy.Action)) error {
 }
 
 // recentActions returns the newest actions of a command that have ended.
-func (s *Service) recentActions(command string) ([]*entropy.Action, error) {
+func (s *Service) recentActions(command string) ([]*actions.Action, error) {
 	page, err := s.cfg.Journal.Actions(context.Background(), entropy.ActionFilter{Command: command, States: endStates, Limit: recentLimit})
 	return page.Actions, err
 }
@@ -68,7 +71,7 @@ const recentLimit = 200
 // ReissueActions sends the order (the instruction to execute an action) again for every attempt that no executor has
 // accepted, under the same attempt ID. Call it when the transport has lost orders.
 func (s *Service) ReissueActions() error {
-	return s.eachOpenAction(func(a *entropy.Action) {
+	return s.eachOpenAction(func(a *actions.Action) {
 		if l := a.Live(); l != nil && l.Executor == "" {
 			s.actors.Tell(string(a.ID), action.Again{})
 		}
@@ -96,8 +99,8 @@ func (s *Service) RequestAction(ctx context.Context, r entropy.ActionRequest) (e
 }
 
 // ownRequest sets the tenant of a user's request to the user's own, and rejects a request for another tenant.
-func (s *Service) ownRequest(ctx context.Context, q *entropy.Asked) (*entropy.Asked, error) {
-	who, named := entropy.PrincipalFrom(ctx), q.Event.Tags["tenant"]
+func (s *Service) ownRequest(ctx context.Context, q *actions.Asked) (*actions.Asked, error) {
+	who, named := core.PrincipalFrom(ctx), q.Event.Tags["tenant"]
 	switch within := who.Within(); {
 	case within == "" || named == within:
 		return q, nil
@@ -117,7 +120,7 @@ func (s *Service) ownRequest(ctx context.Context, q *entropy.Asked) (*entropy.As
 }
 
 // requestAction records a request. A scope other than "" separates its idempotency key from those of other scopes.
-func (s *Service) requestAction(ctx context.Context, q *entropy.Asked, scope string) (entropy.ActionResult, error) {
+func (s *Service) requestAction(ctx context.Context, q *actions.Asked, scope string) (entropy.ActionResult, error) {
 	if err := cmp.Or(s.mayAsk(ctx, &q.Spec), s.cfg.Operations.Writable()); err != nil {
 		return entropy.ActionResult{}, err
 	}
@@ -137,7 +140,7 @@ func (s *Service) requestAction(ctx context.Context, q *entropy.Asked, scope str
 		if err != nil {
 			return entropy.ActionResult{}, err
 		}
-		v, err := s.actors.Ask(ctx, string(q.ID), &action.Request{Asked: q, Principal: entropy.PrincipalFrom(ctx).String(), Operation: record}).Await(ctx)
+		v, err := s.actors.Ask(ctx, string(q.ID), &action.Request{Asked: q, Principal: core.PrincipalFrom(ctx).String(), Operation: record}).Await(ctx)
 		if done(); err == nil {
 			out := v.(*action.Outcome)
 			if out.Unchanged && tries == 0 && fromOtherSource(out.Action, q) {
@@ -153,12 +156,12 @@ func (s *Service) requestAction(ctx context.Context, q *entropy.Asked, scope str
 }
 
 // mayAsk checks that the caller may request an action and its follow-up actions.
-func (s *Service) mayAsk(ctx context.Context, spec *entropy.ActionSpec) error {
+func (s *Service) mayAsk(ctx context.Context, spec *actions.ActionSpec) error {
 	if s.cfg.MayAsk == nil {
 		return nil
 	}
 	for _, command := range spec.Asks() {
-		if err := s.cfg.MayAsk(entropy.PrincipalFrom(ctx), command); err != nil {
+		if err := s.cfg.MayAsk(core.PrincipalFrom(ctx), command); err != nil {
 			return err
 		}
 	}
@@ -167,7 +170,7 @@ func (s *Service) mayAsk(ctx context.Context, spec *entropy.ActionSpec) error {
 
 // admit refuses a new action if too many are unfinished, if no executor accepts its arguments, or if
 // its tenant has no space for it. Unless it fails, call done once the request is answered.
-func (s *Service) admit(ctx context.Context, q *entropy.Asked) (done func(), err error) {
+func (s *Service) admit(ctx context.Context, q *actions.Asked) (done func(), err error) {
 	switch {
 	case int(s.backlog.actions.Load()) >= s.cfg.MaxActions:
 		err = entropy.Errorf(entropy.CodeOverloaded, "too many unfinished actions (%d)", s.cfg.MaxActions).
@@ -188,7 +191,7 @@ func (s *Service) admit(ctx context.Context, q *entropy.Asked) (done func(), err
 
 // knownAction looks up an idempotency key. It returns the action that has the key, or the record to write with a
 // new action.
-func (s *Service) knownAction(ctx context.Context, q *entropy.Asked, scope string) (*entropy.OperationRecord, *entropy.Action, error) {
+func (s *Service) knownAction(ctx context.Context, q *actions.Asked, scope string) (*core.OperationRecord, *actions.Action, error) {
 	key := q.Key()
 	if key == "" {
 		return nil, nil, nil
@@ -196,7 +199,7 @@ func (s *Service) knownAction(ctx context.Context, q *entropy.Asked, scope strin
 	if scope != "" {
 		key = "key-" + scoped(scope, key)
 	}
-	record := &entropy.OperationRecord{Principal: entropy.KindAction, ID: key, Digest: q.Digest, Entity: actionKey(q.ID)}
+	record := &core.OperationRecord{Principal: actions.KindAction, ID: key, Digest: q.Digest, Entity: actionKey(q.ID)}
 	old, err := s.cfg.Operations.Journal.Operation(ctx, record.Principal, record.ID)
 	if err != nil || old == nil {
 		return record, nil, err
@@ -211,8 +214,8 @@ func (s *Service) knownAction(ctx context.Context, q *entropy.Asked, scope strin
 }
 
 // action reads an action from the journal, or returns CodeNotFound.
-func (s *Service) action(ctx context.Context, id entropy.ActionID) (*entropy.Action, error) {
-	if err := entropy.ValidateID("action id", string(id)); err != nil {
+func (s *Service) action(ctx context.Context, id entropy.ActionID) (*actions.Action, error) {
+	if err := core.ValidateID("action id", string(id)); err != nil {
 		return nil, err
 	}
 	d, err := s.cfg.Journal.Document(ctx, actionKey(id))
@@ -222,12 +225,12 @@ func (s *Service) action(ctx context.Context, id entropy.ActionID) (*entropy.Act
 	if err != nil {
 		return nil, err
 	}
-	return d.(*entropy.Action), nil
+	return d.(*actions.Action), nil
 }
 
 // withWaitNote returns the action with an up-to-date note on which executor it is waiting for. The stored note may be
 // stale, because the policy may have moved the command to another executor since the attempt was issued.
-func (s *Service) withWaitNote(a *entropy.Action) *entropy.Action {
+func (s *Service) withWaitNote(a *actions.Action) *actions.Action {
 	if l := a.Live(); l == nil || l.Executor != "" || s.cfg.Waits == nil {
 		return a
 	}
@@ -237,7 +240,7 @@ func (s *Service) withWaitNote(a *entropy.Action) *entropy.Action {
 	return &c
 }
 
-func (s *Service) actionInfo(a *entropy.Action) entropy.ActionInfo {
+func (s *Service) actionInfo(a *actions.Action) entropy.ActionInfo {
 	info := entropy.ActionInfo{Action: *s.withWaitNote(a)}
 	if n := len(a.Attempts); n > 0 {
 		info.Progress = s.progress.of(a.ID, a.Attempts[n-1].ID)
@@ -267,7 +270,7 @@ func (s *Service) Actions(ctx context.Context, f entropy.ActionFilter) (entropy.
 func (s *Service) WaitAction(ctx context.Context, id entropy.ActionID, limit time.Duration) (entropy.ActionInfo, error) {
 	limited, cancel := context.WithTimeout(ctx, max(limit, 0))
 	defer cancel()
-	var a *entropy.Action
+	var a *actions.Action
 	err := s.cfg.Bell.Poll(limited, func() (_ bool, err error) {
 		a, err = s.action(context.WithoutCancel(ctx), id)
 		return err == nil && a.State.Terminal(), err
@@ -283,7 +286,7 @@ func (s *Service) WaitAction(ctx context.Context, id entropy.ActionID, limit tim
 
 // SetAction implements entropy.Service.
 func (s *Service) SetAction(ctx context.Context, id entropy.ActionID, verb entropy.ActionVerb, op entropy.Operation) (entropy.ActionInfo, error) {
-	if err := entropy.ValidateID("action id", string(id)); err != nil {
+	if err := core.ValidateID("action id", string(id)); err != nil {
 		return entropy.ActionInfo{}, err
 	}
 	record, done, err := s.cfg.Operations.Lookup(ctx, op, string(verb), actionKey(id))
@@ -293,7 +296,7 @@ func (s *Service) SetAction(ctx context.Context, id entropy.ActionID, verb entro
 	if done {
 		return s.Action(ctx, id)
 	}
-	v, err := s.actors.Ask(ctx, string(id), &action.Set{Verb: verb, Principal: entropy.PrincipalFrom(ctx).String(), Op: op, Operation: record}).Await(ctx)
+	v, err := s.actors.Ask(ctx, string(id), &action.Set{Verb: verb, Principal: core.PrincipalFrom(ctx).String(), Op: op, Operation: record}).Await(ctx)
 	if err != nil {
 		return entropy.ActionInfo{}, err
 	}
@@ -303,33 +306,33 @@ func (s *Service) SetAction(ctx context.Context, id entropy.ActionID, verb entro
 // ReportAction records an executor's report on an attempt, and returns the verdict once it is durable. Executor is
 // the name of the reporting credential. After CodeInvalid, CodeTooLarge or CodeForbidden the report is refused for
 // good; after other errors it may be repeated.
-func (s *Service) ReportAction(ctx context.Context, executor string, e entropy.Event) (entropy.ActionVerdict, error) {
-	typ, r, err := entropy.ReadActionReport(executor, &e)
-	if unprocessable(err) && (typ == entropy.ActionSucceededType || typ == entropy.ActionFailedType || typ == entropy.ActionCanceledType) {
+func (s *Service) ReportAction(ctx context.Context, executor string, e entropy.Event) (actions.ActionVerdict, error) {
+	typ, r, err := actions.ReadActionReport(executor, &e)
+	if unprocessable(err) && (typ == actions.ActionSucceededType || typ == actions.ActionFailedType || typ == actions.ActionCanceledType) {
 		err = cmp.Or(s.failAttempt(ctx, executor, &e, err), err)
 	}
 	if err != nil {
-		return entropy.ActionVerdict{}, err
+		return actions.ActionVerdict{}, err
 	}
 	v, err := s.actors.Ask(ctx, string(r.ActionID), &action.Report{Type: typ, ID: e.ID, Report: r}).Await(ctx)
 	if err != nil {
-		return entropy.ActionVerdict{}, err
+		return actions.ActionVerdict{}, err
 	}
-	return v.(entropy.ActionVerdict), nil
+	return v.(actions.ActionVerdict), nil
 }
 
 // failAttempt marks an attempt as failed after its final report was refused. The executor will not report again, so the
 // attempt would otherwise stay open. The action is not retried, because its effect may have happened.
 func (s *Service) failAttempt(ctx context.Context, executor string, e *entropy.Event, refusal error) error {
-	var sent entropy.ActionReport
+	var sent actions.ActionReport
 	_ = json.Unmarshal(e.Attrs, &sent) // best effort: the other fields are decoded even if one has the wrong type
-	if named := entropy.ValidateID("action id", string(sent.ActionID)) == nil; !named || cmp.Or(sent.Executor, executor) != executor {
+	if named := core.ValidateID("action id", string(sent.ActionID)) == nil; !named || cmp.Or(sent.Executor, executor) != executor {
 		return nil
 	}
-	why := human.Cut("the executor's report "+e.Type+" was refused: "+entropy.AsError(refusal).Message, entropy.MaxMessage)
-	r := entropy.ActionReport{ActionID: sent.ActionID, AttemptID: sent.AttemptID, Executor: executor, Kind: "bad_result", Error: why, Final: true}
+	why := human.Cut("the executor's report "+e.Type+" was refused: "+entropy.AsError(refusal).Message, jobs.MaxMessage)
+	r := actions.ActionReport{ActionID: sent.ActionID, AttemptID: sent.AttemptID, Executor: executor, Kind: "bad_result", Error: why, Final: true}
 	// Use a new ID. With the refused report's ID, a corrected report would count as a duplicate and be answered as accepted.
-	_, err := s.actors.Ask(ctx, string(r.ActionID), &action.Report{Type: entropy.ActionFailedType, ID: entropy.NewID(), Report: r}).Await(ctx)
+	_, err := s.actors.Ask(ctx, string(r.ActionID), &action.Report{Type: actions.ActionFailedType, ID: entropy.NewID(), Report: r}).Await(ctx)
 	if entropy.ErrorCode(err) == entropy.CodeNotFound {
 		return nil
 	}
@@ -348,7 +351,7 @@ func (s *Service) TakeActionRequest(ctx context.Context, subject string, r entro
 
 // TakeActionReport handles a report from a queue. A nil verdict without an error means that the report cannot be
 // answered and is now a dead letter. e is the decoded form of raw, or nil.
-func (s *Service) TakeActionReport(ctx context.Context, subject, executor string, raw []byte, e *entropy.Event) (*entropy.ActionVerdict, error) {
+func (s *Service) TakeActionReport(ctx context.Context, subject, executor string, raw []byte, e *entropy.Event) (*actions.ActionVerdict, error) {
 	if e == nil {
 		e = new(entropy.Event)
 		if err := json.Unmarshal(raw, e); err != nil {
@@ -367,9 +370,9 @@ func (s *Service) TakeActionReport(ctx context.Context, subject, executor string
 			return nil, dead
 		}
 	}
-	var r entropy.ActionReport
+	var r actions.ActionReport
 	_ = json.Unmarshal(e.Attrs, &r) // best effort: the IDs are only copied into the reply
-	return &entropy.ActionVerdict{Report: e.ID, ActionID: r.ActionID, AttemptID: r.AttemptID, Verdict: entropy.ReportRefused, Message: err.Error()}, nil
+	return &actions.ActionVerdict{Report: e.ID, ActionID: r.ActionID, AttemptID: r.AttemptID, Verdict: actions.ReportRefused, Message: err.Error()}, nil
 }
 
 // unprocessable reports whether an error means that a message can never be processed.
@@ -383,12 +386,12 @@ func unprocessable(err error) bool {
 
 // actionKey returns an action's entity name in the journal. Calls that wait for the action use it as their [bell.Bell]
 // key.
-func actionKey(id entropy.ActionID) string { return entropy.Entity(entropy.KindAction, string(id)) }
+func actionKey(id entropy.ActionID) string { return core.Entity(actions.KindAction, string(id)) }
 
 // forSource returns the request with a different action ID if an action from another source already has its ID.
 // CloudEvents identifies an event by source and ID together, so two sources may use the same ID. The first keeps it,
 // and the others get a hash of their source and that ID.
-func (s *Service) forSource(ctx context.Context, q *entropy.Asked) (*entropy.Asked, error) {
+func (s *Service) forSource(ctx context.Context, q *actions.Asked) (*actions.Asked, error) {
 	if q.Event.ID == "" || q.Event.Source.System == "" {
 		return q, nil
 	}
@@ -416,7 +419,7 @@ func (s *Service) forSource(ctx context.Context, q *entropy.Asked) (*entropy.Ask
 }
 
 // fromOtherSource reports whether a and q both name a source, and the sources differ.
-func fromOtherSource(a *entropy.Action, q *entropy.Asked) bool {
+func fromOtherSource(a *actions.Action, q *actions.Asked) bool {
 	var first entropy.Event
 	if json.Unmarshal(a.Request, &first) != nil || first.Source.System == "" || q.Event.Source.System == "" {
 		return false

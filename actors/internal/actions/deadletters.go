@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // Dead letters need no actor, because each changes only once. If two changes race, the second gets a journal conflict
@@ -19,11 +21,11 @@ var ErrFull = entropy.Errorf(entropy.CodeOverloaded, "too many unprocessable mes
 // deadLetter records a message that could not be processed. The same message is
 // recorded once.
 func (s *Service) deadLetter(ctx context.Context, subject string, raw []byte, why error) error {
-	d := entropy.NewDeadLetter(subject, raw, why)
+	d := actions.NewDeadLetter(subject, raw, why)
 	if d.Sender = s.senderOf(ctx, raw); d.Sender != "" {
 		d.ID = "msg-" + scoped(d.Sender, d.ID)
 	}
-	entity := entropy.Entity(entropy.KindDeadLetter, d.ID)
+	entity := core.Entity(actions.KindDeadLetter, d.ID)
 	if _, err := s.cfg.Journal.Document(ctx, entity); entropy.ErrorCode(err) != entropy.CodeNotFound {
 		return err
 	}
@@ -38,7 +40,7 @@ func (s *Service) deadLetter(ctx context.Context, subject string, raw []byte, wh
 	if err != nil {
 		return err
 	}
-	_, err = s.cfg.Journal.Append(ctx, entropy.Change{Entity: entity, Events: events, State: next})
+	_, err = s.cfg.Journal.Append(ctx, core.Change{Entity: entity, Events: events, State: next})
 	if entropy.ErrorCode(err) == entropy.CodeConflict {
 		return nil // a concurrent call has recorded the same message
 	}
@@ -63,7 +65,7 @@ func (s *Service) DeadLetters(ctx context.Context, f entropy.DeadLetterFilter) (
 		return entropy.DeadLetterPage{}, entropy.Errorf(entropy.CodeInvalid, "limit must not be negative")
 	}
 	letters := []*entropy.DeadLetter{}
-	err := s.cfg.Journal.Documents(ctx, entropy.KindDeadLetter, func(doc entropy.Document) error {
+	err := s.cfg.Journal.Documents(ctx, actions.KindDeadLetter, func(doc core.Document) error {
 		d := *doc.(*entropy.DeadLetter)
 		if !f.Selects(&d) {
 			return nil
@@ -112,10 +114,10 @@ func (s *Service) DeadLetter(ctx context.Context, id string) (*entropy.DeadLette
 
 // storedLetter reads a dead letter from the journal.
 func (s *Service) storedLetter(ctx context.Context, id string) (*entropy.DeadLetter, error) {
-	if err := entropy.ValidateID("dead letter", id); err != nil {
+	if err := core.ValidateID("dead letter", id); err != nil {
 		return nil, err
 	}
-	d, err := s.cfg.Journal.Document(ctx, entropy.Entity(entropy.KindDeadLetter, id))
+	d, err := s.cfg.Journal.Document(ctx, core.Entity(actions.KindDeadLetter, id))
 	if entropy.ErrorCode(err) == entropy.CodeNotFound {
 		return nil, entropy.Errorf(entropy.CodeNotFound, "dead letter %s not found", id).WithHint("list dead letters with entropy dlq ls")
 	}
@@ -140,7 +142,7 @@ func (s *Service) changeDeadLetter(ctx context.Context, id string, decide func(*
 		if err != nil {
 			return nil, err
 		}
-		_, err = s.cfg.Journal.Append(ctx, entropy.Change{Entity: entropy.Entity(entropy.KindDeadLetter, id),
+		_, err = s.cfg.Journal.Append(ctx, core.Change{Entity: core.Entity(actions.KindDeadLetter, id),
 			Expected: d.Version, Before: d, Events: events, State: next})
 		if err == nil {
 			return next, nil
@@ -157,7 +159,7 @@ func (s *Service) DropDeadLetter(ctx context.Context, id string, op entropy.Oper
 		return nil, err
 	}
 	return s.changeDeadLetter(ctx, id, func(d *entropy.DeadLetter) ([]entropy.Event, error) {
-		return d.Drop(entropy.PrincipalFrom(ctx).String(), op, s.cfg.Clock.Now())
+		return d.Drop(core.PrincipalFrom(ctx).String(), op, s.cfg.Clock.Now())
 	})
 }
 
@@ -166,7 +168,7 @@ func (s *Service) ReplayDeadLetter(ctx context.Context, id string, op entropy.Op
 	return s.replay(ctx, id, op, false)
 }
 
-// ForceReplay implements entropy.ReplayForcer.
+// ForceReplay implements actions.ReplayForcer.
 func (s *Service) ForceReplay(ctx context.Context, id string, op entropy.Operation) (entropy.ActionResult, error) {
 	return s.replay(ctx, id, op, true)
 }
@@ -178,7 +180,7 @@ func (s *Service) replay(ctx context.Context, id string, op entropy.Operation, f
 	if err != nil {
 		return entropy.ActionResult{}, err
 	}
-	var a *entropy.Action
+	var a *actions.Action
 	if d.Action != "" {
 		if a, err = s.action(ctx, d.Action); err != nil {
 			return entropy.ActionResult{}, err
@@ -194,16 +196,16 @@ func (s *Service) replay(ctx context.Context, id string, op entropy.Operation, f
 	if err != nil {
 		return entropy.ActionResult{}, err
 	}
-	requester := entropy.PrincipalFrom(ctx)
+	requester := core.PrincipalFrom(ctx)
 	if role, name, ok := strings.Cut(d.Sender, ":"); ok {
-		requester = entropy.Principal{Role: entropy.Role(role), Name: name}
+		requester = core.Principal{Role: core.Role(role), Name: name}
 	}
-	result, err := s.RequestAction(entropy.WithPrincipal(ctx, requester), r)
+	result, err := s.RequestAction(core.WithPrincipal(ctx, requester), r)
 	if err != nil {
 		return result, err
 	}
 	_, err = s.changeDeadLetter(ctx, id, func(d *entropy.DeadLetter) ([]entropy.Event, error) {
-		return d.Replayed(result.Action.ID, entropy.PrincipalFrom(ctx).String(), op, s.cfg.Clock.Now())
+		return d.Replayed(result.Action.ID, core.PrincipalFrom(ctx).String(), op, s.cfg.Clock.Now())
 	})
 	return result, err
 }

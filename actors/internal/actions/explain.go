@@ -7,6 +7,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/action"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/spelling"
 )
 
@@ -18,17 +20,17 @@ func (s *Service) ExplainAction(ctx context.Context, id entropy.ActionID) (entro
 		return entropy.ActionExplanation{}, err
 	}
 	x := a.Explain(s.cfg.Clock.Now())
-	var more []entropy.Hurdle
+	var more []jobs.Hurdle
 	switch live := a.Live(); {
-	case a.State.Terminal() || a.State == entropy.ActionAwaiting:
+	case a.State.Terminal() || a.State == actions.ActionAwaiting:
 	case !s.issues(a.Spec.Command):
-		more = []entropy.Hurdle{{Code: entropy.HurdleNoBus, Text: "this control plane runs without a bus (--no-bus), so it cannot send orders to executors"}}
+		more = []jobs.Hurdle{{Code: actions.HurdleNoBus, Text: "this control plane runs without a bus (--no-bus), so it cannot send orders to executors"}}
 	case live == nil:
 		v, err := s.turns.Ask(ctx, action.Why{ID: id}).Await(ctx)
 		if err != nil {
 			return entropy.ActionExplanation{}, err
 		}
-		more = v.([]entropy.Hurdle)
+		more = v.([]jobs.Hurdle)
 	case live.Executor == "":
 		more, err = s.explainUnaccepted(ctx, &a.Action)
 		if err != nil {
@@ -42,7 +44,7 @@ func (s *Service) ExplainAction(ctx context.Context, id entropy.ActionID) (entro
 }
 
 // explainUnaccepted explains why no executor has accepted an action's order.
-func (s *Service) explainUnaccepted(ctx context.Context, a *entropy.Action) ([]entropy.Hurdle, error) {
+func (s *Service) explainUnaccepted(ctx context.Context, a *actions.Action) ([]jobs.Hurdle, error) {
 	if s.cfg.Attending == nil {
 		return nil, nil
 	}
@@ -51,7 +53,7 @@ func (s *Service) explainUnaccepted(ctx context.Context, a *entropy.Action) ([]e
 	if err != nil || free > 0 {
 		return nil, err
 	}
-	h := entropy.Hurdle{Code: entropy.HurdleNoExecutor, Text: fmt.Sprintf("no executor is available for %s: none is running, or all are busy", command)}
+	h := jobs.Hurdle{Code: actions.HurdleNoExecutor, Text: fmt.Sprintf("no executor is available for %s: none is running, or all are busy", command)}
 	if whom := a.Waits(); whom != "" {
 		h.Text = "its order is waiting " + whom + "; " + h.Text
 	}
@@ -61,5 +63,5 @@ func (s *Service) explainUnaccepted(ctx context.Context, a *entropy.Action) ([]e
 			h.Text, h.Fix = h.Text+"; did you mean "+meant+"?", "entropy actions cancel "+string(a.ID)
 		}
 	}
-	return []entropy.Hurdle{h}, nil
+	return []jobs.Hurdle{h}, nil
 }

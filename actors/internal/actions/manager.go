@@ -15,13 +15,15 @@ import (
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Journal is the subset of the journal that a [Service] uses.
 type Journal interface {
 	action.Journal
-	Documents(ctx context.Context, kind string, f func(entropy.Document) error) error
+	Documents(ctx context.Context, kind string, f func(core.Document) error) error
 	Actions(ctx context.Context, f entropy.ActionFilter) (entropy.ActionPage, error)
 }
 
@@ -41,12 +43,12 @@ type Config struct {
 	Orders       action.Orders
 	OnlyCommands []string
 	MaxActions   int
-	Waits        func(a *entropy.Action) string
-	MayAsk       func(who entropy.Principal, command string) error
-	CheckArgs    func(ctx context.Context, spec *entropy.ActionSpec, target string) error
-	ResolveSend  func(ctx context.Context, spec *entropy.ActionSpec, target string) (requester, tenant string, err error)
+	Waits        func(a *actions.Action) string
+	MayAsk       func(who core.Principal, command string) error
+	CheckArgs    func(ctx context.Context, spec *actions.ActionSpec, target string) error
+	ResolveSend  func(ctx context.Context, spec *actions.ActionSpec, target string) (requester, tenant string, err error)
 	MayExecute   func(executor, command string) bool
-	Attending    func(ctx context.Context, a *entropy.Action) (free int, commands []string, err error)
+	Attending    func(ctx context.Context, a *actions.Action) (free int, commands []string, err error)
 }
 
 // Service implements the action methods of actors.System, which exports them by embedding it. It is safe for concurrent use.
@@ -67,11 +69,11 @@ func New(cfg Config) Manager { return Manager{&Service{cfg: cfg}} }
 
 // Load counts the unfinished actions and the open dead letters.
 func (s Manager) Load(ctx context.Context) error {
-	if err := s.eachOpenAction(func(a *entropy.Action) { s.backlog.action(nil, a) }); err != nil {
+	if err := s.eachOpenAction(func(a *actions.Action) { s.backlog.action(nil, a) }); err != nil {
 		return err
 	}
-	return s.cfg.Journal.Documents(ctx, entropy.KindDeadLetter, func(doc entropy.Document) error {
-		if d := doc.(*entropy.DeadLetter); d.State == entropy.DeadLetterOpen {
+	return s.cfg.Journal.Documents(ctx, actions.KindDeadLetter, func(doc core.Document) error {
+		if d := doc.(*entropy.DeadLetter); d.State == actions.DeadLetterOpen {
 			s.backlog.letter(d)
 		}
 		return nil
@@ -86,7 +88,7 @@ func (s Manager) Spawn(host *es.System, shards, maxResident int) (err error) {
 	}
 	cfg := &action.Config{Journal: s.cfg.Journal, Orders: s.cfg.Orders, Waits: s.cfg.Waits, MayExecute: may,
 		Rule: s.commandPolicy, Now: s.cfg.Clock.Now, Settled: s.cfg.Clock.Settled, Progress: s.progress.add, Logger: s.cfg.Logger}
-	s.actors, err = es.SpawnShards(host, es.ShardsConfig{Kind: entropy.KindAction, Count: shards, MaxResident: maxResident,
+	s.actors, err = es.SpawnShards(host, es.ShardsConfig{Kind: actions.KindAction, Count: shards, MaxResident: maxResident,
 		New: func(id string) es.Actor { return action.New(cfg, entropy.ActionID(id)) }})
 	if err != nil || s.cfg.Orders == nil {
 		return err
@@ -102,7 +104,7 @@ func (s Manager) Spawn(host *es.System, shards, maxResident int) (err error) {
 // Revive arms the timers of the actions that were unfinished when the control plane stopped, and reissues the
 // orders that no executor has accepted.
 func (s Manager) Revive() error {
-	if err := s.eachOpenAction(func(a *entropy.Action) { s.actors.Tell(string(a.ID), action.Revive{}) }); err != nil {
+	if err := s.eachOpenAction(func(a *actions.Action) { s.actors.Tell(string(a.ID), action.Revive{}) }); err != nil {
 		return fmt.Errorf("load actions: %w", err)
 	}
 	return nil
@@ -115,7 +117,7 @@ func (s Manager) Stop(host *es.System) {
 }
 
 // ActionChanged applies a committed change of an action. Calls must be in commit order.
-func (s Manager) ActionChanged(before, a *entropy.Action) {
+func (s Manager) ActionChanged(before, a *actions.Action) {
 	s.backlog.action(before, a)
 	if a.State.Terminal() {
 		s.progress.ended(a.ID)
@@ -131,8 +133,8 @@ func (s Manager) OpenLetters() int64 { return s.backlog.dead.Load() }
 
 // Dispatch passes the actions that a commit has changed to the dispatcher. Set recheck after a policy or clock
 // change, to wake the dispatcher even if no action has changed.
-func (s Manager) Dispatch(changed []*entropy.Action, recheck bool) {
-	changed = slices.DeleteFunc(changed, func(a *entropy.Action) bool { return !s.issues(a.Spec.Command) })
+func (s Manager) Dispatch(changed []*actions.Action, recheck bool) {
+	changed = slices.DeleteFunc(changed, func(a *actions.Action) bool { return !s.issues(a.Spec.Command) })
 	switch {
 	case len(changed) > 0:
 		s.turns.Tell(&action.Commit{Actions: changed})
@@ -157,7 +159,7 @@ type backlog struct {
 	dead    atomic.Int64 // all open dead letters, including those of failed actions
 }
 
-func (b *backlog) action(before, a *entropy.Action) {
+func (b *backlog) action(before, a *actions.Action) {
 	switch was, is := before != nil && !before.State.Terminal(), !a.State.Terminal(); {
 	case is && !was:
 		b.actions.Add(1)
@@ -168,11 +170,11 @@ func (b *backlog) action(before, a *entropy.Action) {
 
 func (b *backlog) letter(d *entropy.DeadLetter) {
 	n := int64(-1) // a dead letter changes only once, so one that is now closed was open before
-	if d.State == entropy.DeadLetterOpen {
+	if d.State == actions.DeadLetterOpen {
 		n = 1
 	}
 	b.dead.Add(n)
-	if d.Reason == entropy.Unprocessable {
+	if d.Reason == actions.Unprocessable {
 		b.letters.Add(n)
 	}
 }

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // actionProgress holds the latest progress of running actions, in memory only. It is safe for concurrent use.
 type actionProgress struct {
 	mu       sync.Mutex
-	last     map[entropy.ActionID]*entropy.ActionProgress
+	last     map[entropy.ActionID]*actions.ActionProgress
 	finished []entropy.ActionID // finished actions with output, the oldest first
 }
 
@@ -19,11 +20,11 @@ type actionProgress struct {
 const outputsKept = 1000
 
 // add applies a progress report of an attempt.
-func (t *actionProgress) add(id entropy.ActionID, attempt entropy.AttemptID, r *entropy.ActionReport, now time.Time) {
+func (t *actionProgress) add(id entropy.ActionID, attempt actions.AttemptID, r *actions.ActionReport, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.last == nil {
-		t.last = make(map[entropy.ActionID]*entropy.ActionProgress)
+		t.last = make(map[entropy.ActionID]*actions.ActionProgress)
 	}
 	t.last[id] = t.last[id].After(attempt, r, now)
 }
@@ -51,7 +52,7 @@ func (t *actionProgress) ended(id entropy.ActionID) {
 }
 
 // of returns the latest progress of an attempt, or nil.
-func (t *actionProgress) of(id entropy.ActionID, attempt entropy.AttemptID) *entropy.ActionProgress {
+func (t *actionProgress) of(id entropy.ActionID, attempt actions.AttemptID) *actions.ActionProgress {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.last[id]; p != nil && p.AttemptID == attempt {

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/sendactor"
 	"github.com/entropy-fabric/entropy/internal/rights"
@@ -23,12 +25,12 @@ const rulesRequester = "producer:rules"
 
 // resolveSends returns the request with the tenant written into each of its messages to an actor, so that no later step
 // depends on who requests it. The scope names the requester, also after an error. It is "" if there is no such message.
-func (s *Service) resolveSends(ctx context.Context, q *entropy.Asked) (_ *entropy.Asked, scope string, err error) {
+func (s *Service) resolveSends(ctx context.Context, q *actions.Asked) (_ *actions.Asked, scope string, err error) {
 	if s.cfg.ResolveSend == nil || !rights.NamesActor(&q.Spec) {
 		return q, "", nil
 	}
 	envelope, err := editMember(q.Envelope, "attrs", func(attrs json.RawMessage) (json.RawMessage, error) {
-		return editSpecs(attrs, 0, func(spec *entropy.ActionSpec) (json.RawMessage, error) {
+		return editSpecs(attrs, 0, func(spec *actions.ActionSpec) (json.RawMessage, error) {
 			requester, tenant, err := s.cfg.ResolveSend(ctx, spec, q.Event.EntityID)
 			if scope = cmp.Or(scope, requester); tenant == "" {
 				return spec.Args, err
@@ -50,14 +52,14 @@ func (s *Service) resolveSends(ctx context.Context, q *entropy.Asked) (_ *entrop
 const maxNesting = 3
 
 // editSpecs replaces the arguments of an action, and of each action within it, with the result of edit.
-func editSpecs(attrs json.RawMessage, depth int, edit func(*entropy.ActionSpec) (json.RawMessage, error)) (json.RawMessage, error) {
-	var spec entropy.ActionSpec
+func editSpecs(attrs json.RawMessage, depth int, edit func(*actions.ActionSpec) (json.RawMessage, error)) (json.RawMessage, error) {
+	var spec actions.ActionSpec
 	if decoded := json.Unmarshal(attrs, &spec) == nil; !decoded || depth > maxNesting {
 		return attrs, nil // it is refused before it runs
 	}
 	within := func(inner json.RawMessage) (json.RawMessage, error) { return editSpecs(inner, depth+1, edit) }
 	attrs, err := editMember(attrs, "args", func(args json.RawMessage) (json.RawMessage, error) {
-		if spec.Command == entropy.CommandForEach {
+		if spec.Command == actions.CommandForEach {
 			return editMember(args, "action", within)
 		}
 		return edit(&spec)
@@ -95,8 +97,8 @@ func editMember(object json.RawMessage, name string, edit func(json.RawMessage) 
 
 // withScopedID returns the request with an action ID that no other requester's request gets. It keeps an id that a user,
 // a rule, a schedule or a for_each has chosen, because they find their action by it.
-func withScopedID(ctx context.Context, q *entropy.Asked, scope string) *entropy.Asked {
-	chosenByProducer := entropy.PrincipalFrom(ctx).Role == entropy.RoleProducer && scope != rulesRequester && rights.ActionFrom(ctx) == nil
+func withScopedID(ctx context.Context, q *actions.Asked, scope string) *actions.Asked {
+	chosenByProducer := core.PrincipalFrom(ctx).Role == core.RoleProducer && scope != rulesRequester && rights.ActionFrom(ctx) == nil
 	if scope == "" || q.Event.ID != "" && !chosenByProducer {
 		return q
 	}
@@ -121,7 +123,7 @@ func (s *Service) withMessageOutcome(ctx context.Context, a entropy.ActionInfo) 
 		return a, nil
 	}
 	m := jobs.NamedMessage{Tenant: args.TenantName(), To: jobs.ActorName(args.To), Body: args.Body, Key: sendactor.Key(string(a.ID)), Wait: args.Wait}
-	receipt, err := s.cfg.Receipt(entropy.WithPrincipal(ctx, rights.ActorSender), m)
+	receipt, err := s.cfg.Receipt(core.WithPrincipal(ctx, rights.ActorSender), m)
 	if receipt.Number == 0 {
 		return a, err
 	}
@@ -142,8 +144,8 @@ func (s *Service) withMessageOutcome(ctx context.Context, a entropy.ActionInfo) 
 
 // senderOf returns the caller if a message is a request that contains the built-in send_actor, or else "".
 func (s *Service) senderOf(ctx context.Context, raw []byte) string {
-	who := entropy.PrincipalFrom(ctx)
-	if q, err := (&entropy.ActionRequest{Envelope: raw}).Read(s.cfg.Clock.Now()); err == nil && who.Role == entropy.RoleProducer {
+	who := core.PrincipalFrom(ctx)
+	if q, err := (&entropy.ActionRequest{Envelope: raw}).Read(s.cfg.Clock.Now()); err == nil && who.Role == core.RoleProducer {
 		if _, scope, _ := s.resolveSends(ctx, q); scope != "" { // the scope is also set after an error
 			return who.String()
 		}

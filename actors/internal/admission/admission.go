@@ -17,6 +17,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/content"
 	"github.com/entropy-fabric/entropy/actors/internal/disk"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -31,7 +34,7 @@ type Gate struct {
 	LeaseTTL time.Duration
 
 	// These may be nil; see actors.Config.
-	User         func(principal string) (entropy.Principal, bool)
+	User         func(principal string) (core.Principal, bool)
 	CheckSecrets func(ctx context.Context, spec *entropy.JobSpec) error
 	CheckNotify  func(ctx context.Context, spec *entropy.JobSpec) error
 }
@@ -39,11 +42,11 @@ type Gate struct {
 // Request is one call that creates jobs. It is not safe for concurrent use.
 type Request struct {
 	gate    *Gate
-	who     entropy.Principal // the principal whose permissions apply
-	caller  string            // the caller's recorded name; for an action, its requester
+	who     core.Principal // the principal whose permissions apply
+	caller  string         // the caller's recorded name; for an action, its requester
 	owner   string
 	scope   string
-	lineage *entropy.Lineage
+	lineage *jobs.Lineage
 	actor   *entropy.Job
 	action  bool // the control plane makes the call to carry out an action
 	program bool // that action was requested by a rule, a schedule or a producer, not by a person
@@ -68,18 +71,18 @@ func (r *Request) DryRun() bool { return r.dryRun }
 
 // Begin starts a request and determines on whose behalf it is made.
 func (g *Gate) Begin(ctx context.Context, dryRun bool) (*Request, error) {
-	r := g.request(entropy.PrincipalFrom(ctx))
+	r := g.request(core.PrincipalFrom(ctx))
 	r.dryRun = dryRun
 	if a := rights.ActionFrom(ctx); a != nil {
 		return r, r.forAction(a)
 	}
-	if spawner := entropy.SpawnerFrom(ctx); spawner.JobID != "" {
+	if spawner := jobs.SpawnerFrom(ctx); spawner.JobID != "" {
 		return r, r.forParent(ctx, spawner)
 	}
 	return r, nil
 }
 
-func (g *Gate) request(who entropy.Principal) *Request {
+func (g *Gate) request(who core.Principal) *Request {
 	return &Request{gate: g, who: who, caller: who.String(), owner: who.String(), scope: rights.Scope(who),
 		inputs: g.Content.NewChecker(), records: rights.Memo{Records: g.Records}}
 }
@@ -87,21 +90,21 @@ func (g *Gate) request(who entropy.Principal) *Request {
 // current looks up a principal's permissions as they are now. The at argument is when the name was recorded, so that a
 // newer user with the same name is not mistaken for it. The result is false for a removed user or a revoked token. Only
 // users have restricted permissions.
-func (g *Gate) current(principal string, at time.Time) (entropy.Principal, bool) {
+func (g *Gate) current(principal string, at time.Time) (core.Principal, bool) {
 	if g.User == nil {
-		return entropy.Principal{}, true
+		return core.Principal{}, true
 	}
 	who, ok := g.User(principal)
-	return who, ok && (who.Role != entropy.RolePerson || rights.Is(who, principal, at))
+	return who, ok && (who.Role != core.RolePerson || rights.Is(who, principal, at))
 }
 
 // forAction makes the call with the rights of the user who requested an action.
-func (r *Request) forAction(a *entropy.Action) error {
+func (r *Request) forAction(a *actions.Action) error {
 	who, ok := r.gate.current(a.Principal, a.CreatedAt)
 	if !ok {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: %s, who requested the action, was removed", a.Principal)
 	}
-	r.program = who.Role == "" && !strings.HasPrefix(a.Principal, string(entropy.RoleAdmin)+":")
+	r.program = who.Role == "" && !strings.HasPrefix(a.Principal, string(core.RoleAdmin)+":")
 	// A job's owner can see its environment variables, so the requester owns the job only if they wrote the action.
 	if r.action, r.who, r.caller = true, who, a.Principal; rights.WroteAction(who, a) {
 		r.owner = a.Principal
@@ -111,9 +114,9 @@ func (r *Request) forAction(a *entropy.Action) error {
 
 // forParent links the new jobs to the job that submits them. A job token must belong to a live attempt. If any
 // other caller claims to be a job, the claim counts only if it is true and the caller may cancel that job.
-func (r *Request) forParent(ctx context.Context, spawner entropy.Spawner) error {
+func (r *Request) forParent(ctx context.Context, spawner jobs.Spawner) error {
 	parent, err := r.gate.Jobs.Journal.Job(ctx, spawner.JobID)
-	switch token := r.who.Role == entropy.RoleJob; {
+	switch token := r.who.Role == core.RoleJob; {
 	case !token && entropy.ErrorCode(err) == entropy.CodeNotFound:
 		return nil
 	case err != nil:
@@ -124,7 +127,7 @@ func (r *Request) forParent(ctx context.Context, spawner entropy.Spawner) error 
 		return nil
 	case !parent.Spec.Actor:
 		if parent.Holds(spawner.AssignmentID) {
-			r.lineage = &entropy.Lineage{Parent: parent.ID}
+			r.lineage = &jobs.Lineage{Parent: parent.ID}
 		}
 		return nil
 	}
@@ -136,7 +139,7 @@ func (r *Request) setParent(parent *entropy.Job) {
 	// Scope the idempotency keys by more than the parent's ID. A later job may reuse that ID, and must not match these
 	// children.
 	r.scope = fmt.Sprint("child ", parent.ID, " ", parent.Number, " ", parent.CreatedAt.UnixMilli())
-	r.actor, r.lineage = parent, &entropy.Lineage{Parent: parent.ID, Ancestors: append(slices.Clone(parent.Ancestors()), parent.ID)}
+	r.actor, r.lineage = parent, &jobs.Lineage{Parent: parent.ID, Ancestors: append(slices.Clone(parent.Ancestors()), parent.ID)}
 }
 
 // MayPrioritize returns an error if priority exceeds the limit of the calling user or actor. Operators are exempt.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/disk"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 	"github.com/entropy-fabric/entropy/internal/rights"
@@ -44,8 +45,8 @@ func (r *Request) checkEditor(ctx context.Context, j *entropy.Job) error {
 		return rights.NotFound(within, "job", string(j.ID))
 	}
 	own, err := rights.Owns(ctx, &r.records, r.who, j)
-	admin := r.who.Role == entropy.RoleAdmin || r.who.Level == entropy.RoleAdmin
-	if err == nil && (r.action || r.who.Role == entropy.RoleJob || !own && !admin) {
+	admin := r.who.Role == core.RoleAdmin || r.who.Level == core.RoleAdmin
+	if err == nil && (r.action || r.who.Role == core.RoleJob || !own && !admin) {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: only an admin or %s, who owns job %s, may change it", rights.Describe(j.Principal), j.ID)
 	}
 	return err
@@ -61,7 +62,7 @@ func (e *Edit) AdmitArray(ctx context.Context, id entropy.JobID, cmd *jobs.Edit)
 	if err != nil {
 		return err
 	}
-	return e.admit(ctx, a.Job(new(entropy.ArrayTally)), &ch.State.(*entropy.Array).Spec, &cmd.Change)
+	return e.admit(ctx, a.Job(new(jobs.ArrayTally)), &ch.State.(*jobs.Array).Spec, &cmd.Change)
 }
 
 // AdmitJob checks the edit of a job.

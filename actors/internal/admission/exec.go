@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -11,8 +12,8 @@ import (
 // MayExec returns an error unless the caller may run a command beside a job. The command gets the job's account, variables
 // and secrets, so the caller must be an admin, or an owner who could put those into a new job.
 func (g *Gate) MayExec(ctx context.Context, j *entropy.Job) error {
-	who := entropy.PrincipalFrom(ctx)
-	if who.Role == entropy.RoleJob {
+	who := core.PrincipalFrom(ctx)
+	if who.Role == core.RoleJob {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: the token of job %s cannot run commands in jobs", who.Name)
 	}
 	if err := rights.CheckOwner(who, j.LiveSpec()); err != nil || redact.SeesAll(who) {

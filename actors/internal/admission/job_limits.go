@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -14,14 +16,14 @@ import (
 // no map of the spec. A job's hash must be computed first, so that a repeated submission matches after the policy has changed.
 func (r *Request) applyLimits(policy *entropy.Policy, spec *entropy.JobSpec) error {
 	l := policy.Limits
-	if l == nil || r.who.Role == entropy.RoleWorker { // a worker submits only its test job, which must fit anywhere
+	if l == nil || r.who.Role == core.RoleWorker { // a worker submits only its test job, which must fit anywhere
 		return nil
 	}
 	spec.RunTimeout = cmp.Or(spec.RunTimeout, l.DefaultRunTimeout, l.MaxRunTimeout)
-	if l.DefaultMemory > 0 && spec.Resources[entropy.ResourceMemory] == 0 {
+	if l.DefaultMemory > 0 && spec.Resources[jobs.ResourceMemory] == 0 {
 		resources := entropy.Resources{}
 		maps.Copy(resources, spec.Resources)
-		resources[entropy.ResourceMemory], spec.Resources = l.DefaultMemory, resources
+		resources[jobs.ResourceMemory], spec.Resources = l.DefaultMemory, resources
 	}
 	return cmp.Or(checkTime(policy, spec), checkMemory(policy, spec))
 }
@@ -84,7 +86,7 @@ func memoryOf(spec *entropy.JobSpec) (most entropy.Amount) {
 	}
 	for rank := range ranks {
 		for _, need := range spec.ForMember(rank).Needs() {
-			most = max(most, cmp.Or(need.Resources[entropy.ResourceMemory], unlimited))
+			most = max(most, cmp.Or(need.Resources[jobs.ResourceMemory], unlimited))
 		}
 	}
 	return most

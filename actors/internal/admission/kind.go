@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -14,13 +15,13 @@ import (
 // AdmitKind checks a definition by the job from or, if that is nil, by the caller. It returns the kind that they would own.
 // A job's definition is limited like its children.
 func (g *Gate) AdmitKind(ctx context.Context, from *entropy.Job, name string, spec entropy.JobSpec) (_ *jobs.ActorKind, err error) {
-	r := g.request(entropy.PrincipalFrom(ctx))
+	r := g.request(core.PrincipalFrom(ctx))
 	if from != nil {
 		sender := *from
 		sender.CancelRequested = false // a canceled actor's outbox is still delivered
 		r, err = g.BeginChildren(&sender)
 	}
-	if err := cmp.Or(err, entropy.ValidateID("kind", name), checkKindSpec(&spec)); err != nil {
+	if err := cmp.Or(err, core.ValidateID("kind", name), checkKindSpec(&spec)); err != nil {
 		return nil, err
 	}
 	spec.Name, spec.Actor, spec.Persistent = "", true, true
@@ -76,8 +77,8 @@ func checkKindSpec(s *entropy.JobSpec) error {
 	if len(refused) > 0 {
 		return entropy.Errorf(entropy.CodeInvalid, "a kind of actor cannot have: %s", strings.Join(refused, ", "))
 	}
-	if len(s.Labels) >= entropy.MaxLabels {
-		return entropy.Errorf(entropy.CodeInvalid, "a kind of actor can have at most %d labels", entropy.MaxLabels-1)
+	if len(s.Labels) >= jobs.MaxLabels {
+		return entropy.Errorf(entropy.CodeInvalid, "a kind of actor can have at most %d labels", jobs.MaxLabels-1)
 	}
 	return nil
 }
@@ -86,10 +87,10 @@ func checkKindSpec(s *entropy.JobSpec) error {
 // stays, also if an admin calls. But if the owner may no longer run the kind, anybody who may submit to its tenant can
 // take it over.
 func (g *Gate) MayChangeKind(ctx context.Context, old, next *jobs.ActorKind) (takeover bool, err error) {
-	who := entropy.PrincipalFrom(ctx)
+	who := core.PrincipalFrom(ctx)
 	owner, orphaned := g.BeginActor(old)
-	switch admin := who.Role == "" || who.Role == entropy.RoleAdmin || who.Level == entropy.RoleAdmin; {
-	case who.Role == entropy.RoleJob, orphaned == nil && !admin && !rights.Is(who, old.Owner, old.OwnedSince):
+	switch admin := who.Role == "" || who.Role == core.RoleAdmin || who.Level == core.RoleAdmin; {
+	case who.Role == core.RoleJob, orphaned == nil && !admin && !rights.Is(who, old.Owner, old.OwnedSince):
 		return false, entropy.Errorf(entropy.CodeForbidden, "permission denied: only an admin or %s, who owns kind %s, may change it",
 			rights.Describe(old.Owner), old.Name)
 	case orphaned != nil:
@@ -120,7 +121,7 @@ func (g *Gate) BeginChildren(parent *entropy.Job) (*Request, error) {
 		return nil, entropy.Errorf(entropy.CodeForbidden, "permission denied: %s, who owns job %s, was removed or may no longer submit it",
 			rights.Describe(parent.Principal), parent.ID)
 	}
-	r := g.request(entropy.Principal{Role: entropy.RoleJob, Name: string(parent.ID), Tenant: parent.TenantName()})
+	r := g.request(core.Principal{Role: core.RoleJob, Name: string(parent.ID), Tenant: parent.TenantName()})
 	r.owner = parent.Principal
 	r.setParent(parent)
 	return r, nil

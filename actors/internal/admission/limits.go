@@ -7,13 +7,14 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/disk"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // Reserve gives new jobs the policy's defaults, and refuses those that exceed its maximums, or their tenants' limits on
 // priority, storage and queued jobs. Otherwise it holds room for them, and makes their tickets valid. Call done once they
 // are recorded or refused. A dry run only checks.
-func (r *Request) Reserve(ctx context.Context, g *entropy.Group, tickets Tickets) (done func(), err error) {
+func (r *Request) Reserve(ctx context.Context, g *jobs.Group, tickets Tickets) (done func(), err error) {
 	if done, err = r.reserve(ctx, g, tickets, nil); err != nil { // retry without the jobs that already exist, which need no quota
 		known, unread := r.gate.existing(ctx, g)
 		if unread != nil || len(known) == 0 {
@@ -28,7 +29,7 @@ func (r *Request) Reserve(ctx context.Context, g *entropy.Group, tickets Tickets
 }
 
 // existing returns the jobs and arrays of a group that are recorded already.
-func (g *Gate) existing(ctx context.Context, group *entropy.Group) (map[entropy.JobID]bool, error) {
+func (g *Gate) existing(ctx context.Context, group *jobs.Group) (map[entropy.JobID]bool, error) {
 	ids, known := make([]entropy.JobID, len(group.Jobs)), make(map[entropy.JobID]bool)
 	for i := range ids {
 		ids[i] = group.Jobs[i].ID
@@ -38,7 +39,7 @@ func (g *Gate) existing(ctx context.Context, group *entropy.Group) (map[entropy.
 		known[id] = true
 	}
 	for i := 0; i < len(group.Arrays) && err == nil; i++ {
-		var old *entropy.Array
+		var old *jobs.Array
 		if old, err = g.Jobs.Array(ctx, group.Arrays[i].ID); old != nil {
 			known[old.ID] = true
 		}
@@ -46,7 +47,7 @@ func (g *Gate) existing(ctx context.Context, group *entropy.Group) (map[entropy.
 	return known, err
 }
 
-func (r *Request) reserve(ctx context.Context, g *entropy.Group, tickets Tickets, known map[entropy.JobID]bool) (func(), error) {
+func (r *Request) reserve(ctx context.Context, g *jobs.Group, tickets Tickets, known map[entropy.JobID]bool) (func(), error) {
 	policy, unchecked := r.gate.Policy(), map[string][]*entropy.JobSpec{}
 	lines, tenantLines := lineSizes(g)
 	var claims []claim
@@ -109,7 +110,7 @@ func (r *Request) reserve(ctx context.Context, g *entropy.Group, tickets Tickets
 }
 
 // lineSizes returns the storage charges for the input lines of array members.
-func lineSizes(g *entropy.Group) (byArray map[entropy.JobID]int64, byTenant map[string]int64) {
+func lineSizes(g *jobs.Group) (byArray map[entropy.JobID]int64, byTenant map[string]int64) {
 	if len(g.Arrays) == 0 {
 		return nil, nil
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -47,7 +48,7 @@ func (q *Queued) JobChanged(before, j *entropy.Job) {
 }
 
 // ArrayChanged updates the counts after an array's change is committed. Uncreated members count as waiting.
-func (q *Queued) ArrayChanged(before, a *entropy.Array) {
+func (q *Queued) ArrayChanged(before, a *jobs.Array) {
 	q.record(claim{a.ID, rights.Tenant(&a.Spec), a.Unmade() - before.Unmade()})
 }
 

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/patch"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 	"github.com/entropy-fabric/entropy/internal/rights"
@@ -27,7 +29,7 @@ type Retry struct {
 // environment variables. A retry therefore keeps the original owner, unless it changes the code. If that owner could no
 // longer submit the job, the caller's permissions apply instead, and the retry belongs to no user.
 func (r *Request) AdmitRetry(ctx context.Context, x Retry) (*Ticket, error) {
-	if r.who.Role == entropy.RoleJob { // the retry would not be a descendant of the calling job
+	if r.who.Role == core.RoleJob { // the retry would not be a descendant of the calling job
 		return nil, entropy.Errorf(entropy.CodeForbidden, "permission denied: the token of job %s cannot retry jobs", r.who.Name)
 	}
 	if within := r.who.Within(); within != "" && within != x.Old.TenantName() {
@@ -65,9 +67,9 @@ func (r *Request) AdmitRetry(ctx context.Context, x Retry) (*Ticket, error) {
 }
 
 // ownerOf returns the rights of a job's owner, and whether they could still submit it.
-func (r *Request) ownerOf(ctx context.Context, j *entropy.Job) (entropy.Principal, bool, error) {
+func (r *Request) ownerOf(ctx context.Context, j *entropy.Job) (core.Principal, bool, error) {
 	who, ok := r.gate.current(j.Principal, j.OwnedSince())
-	if !ok || who.Role != entropy.RolePerson {
+	if !ok || who.Role != core.RolePerson {
 		return who, ok, nil
 	}
 	ok, err := rights.Owns(ctx, &r.records, who, j)
@@ -88,14 +90,14 @@ func restartGrowth(j *entropy.Job) int {
 }
 
 // WithLabel returns labels with key set to value, or removed if value is "". The label is omitted if it would
-// exceed entropy.MaxLabels. The argument is not modified.
+// exceed jobs.MaxLabels. The argument is not modified.
 func WithLabel(labels map[string]string, key, value string) map[string]string {
 	if labels[key] == value {
 		return labels
 	}
 	changed := make(map[string]string, len(labels)+1)
 	maps.Copy(changed, labels)
-	if delete(changed, key); value != "" && len(changed) < entropy.MaxLabels {
+	if delete(changed, key); value != "" && len(changed) < jobs.MaxLabels {
 		changed[key] = value
 	}
 	if len(changed) == 0 {

@@ -5,13 +5,15 @@ import (
 	"context"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // AdmitSchedule fills in the tenant of a schedule's job, and refuses a schedule whose every firing would be refused.
 func (g *Gate) AdmitSchedule(ctx context.Context, s *entropy.ScheduleSpec) error {
-	r := g.request(entropy.PrincipalFrom(ctx))
+	r := g.request(core.PrincipalFrom(ctx))
 	if len(s.Action) > 0 {
 		return rights.CheckAuthor(r.who, s)
 	}
@@ -38,7 +40,7 @@ func (g *Gate) AdmitSchedule(ctx context.Context, s *entropy.ScheduleSpec) error
 
 // BeginFiring begins the request for one firing of a schedule. Regardless of who triggers it, the job belongs
 // to the schedule's author and gets their current permissions. It fails only if those no longer suffice.
-func (g *Gate) BeginFiring(s *entropy.Schedule) (*Request, error) {
+func (g *Gate) BeginFiring(s *schedules.Schedule) (*Request, error) {
 	author := s.Author()
 	who, ok := g.current(author.Principal, author.At)
 	_, person := rights.User(author.Principal)
@@ -49,14 +51,14 @@ func (g *Gate) BeginFiring(s *entropy.Schedule) (*Request, error) {
 	}
 	r := g.request(who)
 	if r.firing, r.owner = true, author.Principal; !person {
-		r.owner = entropy.Entity(entropy.KindSchedule, s.Name)
+		r.owner = core.Entity(schedules.KindSchedule, s.Name)
 	}
 	return r, nil
 }
 
 // MayTakeOver returns an error unless the caller could have defined the schedule, because its new owner will be
 // able to read its environment variables.
-func MayTakeOver(who entropy.Principal, s *entropy.Schedule) error {
+func MayTakeOver(who core.Principal, s *schedules.Schedule) error {
 	if err := rights.CheckAuthor(who, &s.ScheduleSpec); err != nil {
 		return entropy.AsError(err).WithHint("its owner may no longer run it; a user of tenant %s or an admin can take it over", s.Tenant())
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/actorid"
 	"github.com/entropy-fabric/entropy/internal/reruns"
@@ -38,7 +39,7 @@ func (r *Request) Admit(ctx context.Context, subs []entropy.Submission) ([]Submi
 	for i := range subs {
 		admitted[i].Submission = subs[i]
 		sub := &admitted[i].Submission
-		for _, label := range []string{entropy.LabelRetryOf, reruns.LabelFirstRun, labelRetriedBy} { // only a retry may set these labels
+		for _, label := range []string{jobs.LabelRetryOf, reruns.LabelFirstRun, labelRetriedBy} { // only a retry may set these labels
 			sub.Spec.Labels = WithLabel(sub.Spec.Labels, label, "")
 		}
 		sub.Spec.Labels = WithLabel(sub.Spec.Labels, jobs.LabelKind, r.kind)
@@ -61,11 +62,11 @@ func (r *Request) Admit(ctx context.Context, subs []entropy.Submission) ([]Submi
 
 // issue applies the checks that every job must pass, with the permissions of the given principal. uploaded is
 // false in a dry run that has not sent its files.
-func (r *Request) issue(ctx context.Context, who entropy.Principal, spec *entropy.JobSpec, t *Ticket, uploaded bool) (*Ticket, error) {
+func (r *Request) issue(ctx context.Context, who core.Principal, spec *entropy.JobSpec, t *Ticket, uploaded bool) (*Ticket, error) {
 	if err := cmp.Or(rights.CheckOwner(who, spec), r.checkNotNamed(spec)); err != nil {
 		return nil, err
 	}
-	ctx = entropy.WithPrincipal(ctx, who)
+	ctx = core.WithPrincipal(ctx, who)
 	// Secrets and notification targets are not checked when a schedule fires. If one has been removed, the job is still
 	// submitted, and it or its notification fails. The owner notices that sooner than a skipped run.
 	if len(spec.Secrets) > 0 && r.gate.CheckSecrets != nil && !r.firing {
@@ -86,7 +87,7 @@ func (r *Request) issue(ctx context.Context, who entropy.Principal, spec *entrop
 // checkGrace limits the grace period of a job that its worker must stop before the lease expires. With a long
 // grace period, the worker would have to begin stopping the job after even a brief disconnection.
 func (g *Gate) checkGrace(spec *entropy.JobSpec) error {
-	if most := g.LeaseTTL / 3; spec.Disconnect.Worker == entropy.DisconnectStop && spec.Grace.D() > most {
+	if most := g.LeaseTTL / 3; spec.Disconnect.Worker == jobs.DisconnectStop && spec.Grace.D() > most {
 		return entropy.Errorf(entropy.CodeInvalid, "grace is %s, but with disconnect.worker stop it must be at most a third of the lease TTL (%s)",
 			spec.Grace, most).
 			WithHint("shorten the grace period, or raise the control plane's --lease-ttl")
@@ -115,14 +116,14 @@ func (r *Request) inherit(sub *entropy.Submission) error {
 	switch {
 	case parent.CancelRequested:
 		return entropy.Errorf(entropy.CodeConflict, "job %s is being canceled, and cannot submit more jobs", parent.ID)
-	case len(r.lineage.Ancestors) > entropy.MaxDepth:
-		return entropy.Errorf(entropy.CodeTooLarge, "job %s is %d levels below its root, which is the limit; it cannot submit jobs", parent.ID, entropy.MaxDepth)
+	case len(r.lineage.Ancestors) > jobs.MaxDepth:
+		return entropy.Errorf(entropy.CodeTooLarge, "job %s is %d levels below its root, which is the limit; it cannot submit jobs", parent.ID, jobs.MaxDepth)
 	case rights.Tenant(spec) != parent.TenantName():
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: the children of job %s belong to its tenant %s, not %.64s",
 			parent.ID, parent.TenantName(), spec.Tenant)
 	case spec.Persistent && !parent.Spec.Persistent: // its token would reach actors outside the tree
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: job %s is not persistent, so its children cannot be", parent.ID)
-	case spec.Console != nil && r.who.Role == entropy.RoleJob:
+	case spec.Console != nil && r.who.Role == core.RoleJob:
 		return entropy.Errorf(entropy.CodeForbidden,
 			"permission denied: the token of job %s cannot attach to a job, as entropy run does; submit the job and wait for it", parent.ID)
 	}
@@ -136,8 +137,8 @@ func (r *Request) inherit(sub *entropy.Submission) error {
 	if err := parent.CheckChildPriority(spec.Priority); err != nil || sub.Array == nil {
 		return err
 	}
-	if err := sub.Array.Validate(); err != nil || sub.Array.Len() <= entropy.MaxArray {
+	if err := sub.Array.Validate(); err != nil || sub.Array.Len() <= jobs.MaxArray {
 		return err
 	}
-	return entropy.Errorf(entropy.CodeTooLarge, "the array has %d members, but an actor can submit at most %d in one array", sub.Array.Len(), entropy.MaxArray)
+	return entropy.Errorf(entropy.CodeTooLarge, "the array has %d members, but an actor can submit at most %d in one array", sub.Array.Len(), jobs.MaxArray)
 }

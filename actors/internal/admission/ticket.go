@@ -1,18 +1,21 @@
 package admission
 
-import "github.com/entropy-fabric/entropy"
+import (
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+)
 
 // Ticket proves that a job, or an array with its members, has passed the checks of a [Request].
 type Ticket struct {
 	owner    string
-	lineage  *entropy.Lineage
+	lineage  *jobs.Lineage
 	refused  error
 	extra    int  // additional queue quota that the job needs; see restartGrowth
 	reserved bool // the job is within its tenant's limits, and this is not a dry run
 }
 
 // OfArray returns the ticket for the members of a large array that are created after its admission.
-func OfArray(a *entropy.Array) *Ticket {
+func OfArray(a *jobs.Array) *Ticket {
 	return &Ticket{owner: a.Principal, lineage: a.Lineage, reserved: true}
 }
 
@@ -20,13 +23,13 @@ func OfArray(a *entropy.Array) *Ticket {
 func (t *Ticket) Err() error { return t.refused }
 
 // Submit returns the command that creates a job. It panics unless [Request.Reserve] has accepted the ticket.
-func (t *Ticket) Submit(j *entropy.GroupJob, number uint64) entropy.Submit {
+func (t *Ticket) Submit(j *jobs.GroupJob, number uint64) jobs.Submit {
 	t.mustBeValid()
-	return entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Hold: j.Hold, Inherited: j.Inherited, Number: number, Principal: t.owner, Lineage: t.lineage}
+	return jobs.Submit{Spec: j.Spec, SpecHash: j.Hash, Hold: j.Hold, Inherited: j.Inherited, Number: number, Principal: t.owner, Lineage: t.lineage}
 }
 
 // Own sets the array's owner and lineage from the ticket. It panics unless [Request.Reserve] has accepted the ticket.
-func (t *Ticket) Own(a *entropy.Array) {
+func (t *Ticket) Own(a *jobs.Array) {
 	t.mustBeValid()
 	a.Principal, a.Lineage = t.owner, t.lineage
 }
@@ -41,7 +44,7 @@ func (t *Ticket) mustBeValid() {
 type Tickets map[entropy.JobID]*Ticket
 
 // Of returns the ticket of a job, or else of its array.
-func (ts Tickets) Of(j *entropy.GroupJob) *Ticket {
+func (ts Tickets) Of(j *jobs.GroupJob) *Ticket {
 	if t := ts[j.ID]; t != nil || j.Spec.Array == nil {
 		return t
 	}

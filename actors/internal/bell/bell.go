@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // Bell wakes goroutines that wait for a key. Being woken (a "ring") only means that something may have changed, so the
@@ -27,7 +28,7 @@ type waiter struct {
 const AnyEvent = ""
 
 // JobKey returns the key that rings when a job starts or ends, or an array ends.
-func JobKey(id entropy.JobID) string { return entropy.Entity(entropy.KindJob, string(id)) }
+func JobKey(id entropy.JobID) string { return core.Entity(entropy.KindJob, string(id)) }
 
 // EndKey returns the key that rings when a job or an array ends.
 func EndKey(id entropy.JobID) string { return "end:" + string(id) }

@@ -12,21 +12,22 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-// ArchiveCheckpoint implements entropy.CheckpointArchiver.
+// ArchiveCheckpoint implements jobs.CheckpointArchiver.
 func (s *Service) ArchiveCheckpoint(ctx context.Context, id entropy.JobID, manifest string) (io.ReadCloser, error) {
 	j, err := s.cfg.Jobs.Find(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(j.Checkpoints, func(c entropy.Checkpoint) bool { return c.Manifest.SHA256 == manifest })
+	i := slices.IndexFunc(j.Checkpoints, func(c jobs.Checkpoint) bool { return c.Manifest.SHA256 == manifest })
 	if i < 0 || s.cfg.Store == nil {
 		return nil, entropy.Errorf(entropy.CodeNotFound, "job %s does not have this checkpoint", id).
 			WithHint("list its checkpoints with: entropy checkpoints ls %s", id)
 	}
 	c := j.Checkpoints[i]
-	m, missing, err := readManifest(s.cfg.Store, &entropy.CheckpointCommit{JobID: id, Manifest: c.Manifest})
+	m, missing, err := readManifest(s.cfg.Store, &jobs.CheckpointCommit{JobID: id, Manifest: c.Manifest})
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +45,7 @@ func (s *Service) ArchiveCheckpoint(ctx context.Context, id entropy.JobID, manif
 }
 
 // writeCheckpoint writes the directories and files of a manifest as a tar archive.
-func writeCheckpoint(w io.Writer, m *entropy.CheckpointManifest, packs *packReader, at time.Time) error {
+func writeCheckpoint(w io.Writer, m *jobs.CheckpointManifest, packs *packReader, at time.Time) error {
 	buffered := bufio.NewWriterSize(w, 256<<10)
 	archive := tar.NewWriter(buffered)
 	for _, d := range m.Dirs {
@@ -78,7 +79,7 @@ func writeCheckpoint(w io.Writer, m *entropy.CheckpointManifest, packs *packRead
 type packReader struct {
 	store Store
 	job   entropy.JobID
-	packs []entropy.CheckpointPart
+	packs []jobs.CheckpointPart
 
 	index  uint32
 	file   io.Closer // nil if no pack is open
@@ -87,7 +88,7 @@ type packReader struct {
 }
 
 // read returns the bytes of chunk c after verifying their SHA-256. They are valid until the next call.
-func (r *packReader) read(c entropy.Chunk) ([]byte, error) {
+func (r *packReader) read(c jobs.Chunk) ([]byte, error) {
 	if r.file == nil || r.index != c.Pack {
 		if err := r.open(c.Pack); err != nil {
 			return nil, err

@@ -17,6 +17,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/optional"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 )
@@ -24,15 +26,15 @@ import (
 // Store keeps the parts of jobs' checkpoints. Its methods are safe for
 // concurrent use.
 type Store interface {
-	PutCheckpoint(ctx context.Context, id entropy.JobID, p entropy.CheckpointPart, r io.Reader) error
+	PutCheckpoint(ctx context.Context, id entropy.JobID, p jobs.CheckpointPart, r io.Reader) error
 	// MissingCheckpoint returns the parts that are not stored; when it returns none,
 	// all of them are durable.
-	MissingCheckpoint(id entropy.JobID, parts []entropy.CheckpointPart) (missing []string, err error)
+	MissingCheckpoint(id entropy.JobID, parts []jobs.CheckpointPart) (missing []string, err error)
 	OpenCheckpoint(id entropy.JobID, sha256 string) (io.ReadCloser, int64, error)
 	// CheckpointRoom returns CodeDiskFull if the given number of bytes does not fit.
 	CheckpointRoom(bytes int64) error
 	// PruneCheckpoints removes the job's parts that no manifest in keep refers to.
-	PruneCheckpoints(id entropy.JobID, keep []entropy.CheckpointPart) error
+	PruneCheckpoints(id entropy.JobID, keep []jobs.CheckpointPart) error
 	// CheckpointJobs returns the jobs that have parts stored.
 	CheckpointJobs() ([]entropy.JobID, error)
 }
@@ -95,13 +97,13 @@ func (s *Service) maySave(ctx context.Context, id entropy.JobID, a entropy.Assig
 
 // savingJob is like maySave, but also returns the job.
 func (s *Service) savingJob(ctx context.Context, id entropy.JobID, a entropy.AssignmentID, size int64) (*entropy.Job, error) {
-	if err := entropy.ValidateID("job id", string(id)); err != nil {
+	if err := core.ValidateID("job id", string(id)); err != nil {
 		return nil, err
 	}
-	if err := entropy.ValidateID("assignment id", string(a)); err != nil {
+	if err := core.ValidateID("assignment id", string(a)); err != nil {
 		return nil, err
 	}
-	out, err := s.cfg.Jobs.Command(ctx, id, &job.Command{Cmd: entropy.AskCheckpoint{AssignmentID: a, WorkerID: callerName(ctx), Size: size}})
+	out, err := s.cfg.Jobs.Command(ctx, id, &job.Command{Cmd: jobs.AskCheckpoint{AssignmentID: a, WorkerID: callerName(ctx), Size: size}})
 	if err != nil {
 		return nil, err
 	}
@@ -109,11 +111,11 @@ func (s *Service) savingJob(ctx context.Context, id entropy.JobID, a entropy.Ass
 }
 
 func callerName(ctx context.Context) entropy.WorkerID {
-	return entropy.WorkerID(entropy.PrincipalFrom(ctx).Name)
+	return entropy.WorkerID(core.PrincipalFrom(ctx).Name)
 }
 
-// OfferCheckpoint implements entropy.CheckpointService.
-func (s *Service) OfferCheckpoint(ctx context.Context, o entropy.CheckpointOffer) error {
+// OfferCheckpoint implements jobs.CheckpointService.
+func (s *Service) OfferCheckpoint(ctx context.Context, o jobs.CheckpointOffer) error {
 	store, err := s.writableStore()
 	if err != nil {
 		return err
@@ -141,14 +143,14 @@ func (s *Service) OfferCheckpoint(ctx context.Context, o entropy.CheckpointOffer
 }
 
 // refuseCheckpoint records why a checkpoint was rejected, and removes the parts uploaded for it.
-func (s *Service) refuseCheckpoint(ctx context.Context, store Store, o *entropy.CheckpointOffer, why string) error {
+func (s *Service) refuseCheckpoint(ctx context.Context, store Store, o *jobs.CheckpointOffer, why string) error {
 	if err := s.maySave(ctx, o.JobID, o.AssignmentID, 0); err != nil {
 		return err
 	}
 	lock := s.saving.of(o.JobID)
 	lock.Lock()
 	defer lock.Unlock()
-	out, err := s.cfg.Jobs.Command(ctx, o.JobID, &job.Command{Cmd: entropy.RefuseCheckpoint{AssignmentID: o.AssignmentID,
+	out, err := s.cfg.Jobs.Command(ctx, o.JobID, &job.Command{Cmd: jobs.RefuseCheckpoint{AssignmentID: o.AssignmentID,
 		WorkerID: callerName(ctx), Message: why}})
 	if err != nil {
 		return err
@@ -157,8 +159,8 @@ func (s *Service) refuseCheckpoint(ctx context.Context, store Store, o *entropy.
 	return store.PruneCheckpoints(o.JobID, s.manifests(out.Job))
 }
 
-// PutCheckpointPart implements entropy.CheckpointService.
-func (s *Service) PutCheckpointPart(ctx context.Context, u entropy.CheckpointUpload, r io.Reader) error {
+// PutCheckpointPart implements jobs.CheckpointService.
+func (s *Service) PutCheckpointPart(ctx context.Context, u jobs.CheckpointUpload, r io.Reader) error {
 	store, err := s.writableStore()
 	if err != nil {
 		return err
@@ -172,37 +174,37 @@ func (s *Service) PutCheckpointPart(ctx context.Context, u entropy.CheckpointUpl
 	return store.PutCheckpoint(ctx, u.JobID, u.CheckpointPart, r)
 }
 
-// CommitCheckpoint implements entropy.CheckpointService. The parts are durable before the event that refers to
+// CommitCheckpoint implements jobs.CheckpointService. The parts are durable before the event that refers to
 // them. Unused parts are removed after it.
-func (s *Service) CommitCheckpoint(ctx context.Context, c entropy.CheckpointCommit) (entropy.CheckpointReply, error) {
+func (s *Service) CommitCheckpoint(ctx context.Context, c jobs.CheckpointCommit) (jobs.CheckpointReply, error) {
 	store, err := s.writableStore()
 	if err != nil {
-		return entropy.CheckpointReply{}, err
+		return jobs.CheckpointReply{}, err
 	}
 	lock := s.saving.of(c.JobID)
 	lock.Lock()
 	defer lock.Unlock()
 	j, err := s.savingJob(ctx, c.JobID, c.AssignmentID, 0)
 	if err != nil {
-		return entropy.CheckpointReply{}, err
+		return jobs.CheckpointReply{}, err
 	}
 	if j.Spec.Checkpoint.Shards {
 		return s.commitShard(ctx, j, &c)
 	}
 	m, missing, err := readManifest(store, &c)
 	if err != nil || len(missing) > 0 {
-		return entropy.CheckpointReply{Missing: missing}, err
+		return jobs.CheckpointReply{Missing: missing}, err
 	}
 	return s.recordCheckpoint(ctx, &c, m)
 }
 
 // recordCheckpoint makes a durable manifest the job's newest checkpoint. The caller holds the
 // job's lock.
-func (s *Service) recordCheckpoint(ctx context.Context, c *entropy.CheckpointCommit, m *entropy.CheckpointManifest) (entropy.CheckpointReply, error) {
-	out, err := s.cfg.Jobs.Command(ctx, c.JobID, &job.Command{Cmd: entropy.SaveCheckpoint{AssignmentID: c.AssignmentID, WorkerID: callerName(ctx),
+func (s *Service) recordCheckpoint(ctx context.Context, c *jobs.CheckpointCommit, m *jobs.CheckpointManifest) (jobs.CheckpointReply, error) {
+	out, err := s.cfg.Jobs.Command(ctx, c.JobID, &job.Command{Cmd: jobs.SaveCheckpoint{AssignmentID: c.AssignmentID, WorkerID: callerName(ctx),
 		Seq: c.Seq, Manifest: c.Manifest, Size: m.Size(), Files: len(m.Files), Uploaded: max(0, c.Uploaded)}})
 	if err != nil {
-		return entropy.CheckpointReply{}, err
+		return jobs.CheckpointReply{}, err
 	}
 	s.shards.of(out.Job).forget(c.Seq)
 	s.cfg.Saved(out.Job)
@@ -210,12 +212,12 @@ func (s *Service) recordCheckpoint(ctx context.Context, c *entropy.CheckpointCom
 	if err := s.cfg.Store.PruneCheckpoints(c.JobID, s.manifests(out.Job)); err != nil {
 		s.cfg.Logger.Warn("cannot remove parts of old checkpoints; retrying at the next checkpoint", "job_id", string(c.JobID), "error", err)
 	}
-	return entropy.CheckpointReply{Repeat: out.Decision.Repeat}, nil
+	return jobs.CheckpointReply{Repeat: out.Decision.Repeat}, nil
 }
 
 // readManifest returns the manifest of a commit if all its parts are durable, and the missing parts otherwise.
-func readManifest(store Store, c *entropy.CheckpointCommit) (*entropy.CheckpointManifest, []string, error) {
-	missing, err := store.MissingCheckpoint(c.JobID, []entropy.CheckpointPart{c.Manifest})
+func readManifest(store Store, c *jobs.CheckpointCommit) (*jobs.CheckpointManifest, []string, error) {
+	missing, err := store.MissingCheckpoint(c.JobID, []jobs.CheckpointPart{c.Manifest})
 	if err != nil || len(missing) > 0 {
 		return nil, missing, err
 	}
@@ -224,14 +226,14 @@ func readManifest(store Store, c *entropy.CheckpointCommit) (*entropy.Checkpoint
 		return nil, nil, err
 	}
 	defer r.Close()
-	b, err := io.ReadAll(io.LimitReader(r, entropy.MaxCheckpointManifest))
+	b, err := io.ReadAll(io.LimitReader(r, jobs.MaxCheckpointManifest))
 	if err != nil {
 		return nil, nil, fmt.Errorf("read checkpoint manifest: %w", err)
 	}
 	if sum := sha256.Sum256(b); hex.EncodeToString(sum[:]) != c.Manifest.SHA256 {
 		return nil, nil, entropy.Errorf(entropy.CodeInvalid, "the stored manifest %s is damaged", c.Manifest.SHA256).WithHint("save the checkpoint again")
 	}
-	m, err := entropy.DecodeCheckpointManifest(b)
+	m, err := jobs.DecodeCheckpointManifest(b)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -241,8 +243,8 @@ func readManifest(store Store, c *entropy.CheckpointCommit) (*entropy.Checkpoint
 
 // manifests returns the manifests whose parts must be kept: those of the job's checkpoints, and those of the per-member
 // shards that a multi-node job has saved toward its next checkpoint.
-func (s *Service) manifests(j *entropy.Job) []entropy.CheckpointPart {
-	var parts []entropy.CheckpointPart
+func (s *Service) manifests(j *entropy.Job) []jobs.CheckpointPart {
+	var parts []jobs.CheckpointPart
 	for _, c := range j.Checkpoints {
 		parts = append(parts, c.Manifest)
 	}
@@ -254,7 +256,7 @@ func (s *Service) manifests(j *entropy.Job) []entropy.CheckpointPart {
 	return parts
 }
 
-// OpenCheckpointPart implements entropy.CheckpointService.
+// OpenCheckpointPart implements jobs.CheckpointService.
 func (s *Service) OpenCheckpointPart(ctx context.Context, id entropy.JobID, a entropy.AssignmentID, hash string) (io.ReadCloser, error) {
 	if s.cfg.Store == nil {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "this control plane does not store checkpoints")
@@ -329,7 +331,7 @@ func CannotResume(id entropy.JobID, why string) *entropy.Error {
 
 // StoreInherited prepares the jobs in g that resume from another job's checkpoints: it durably links the checkpoints'
 // parts under each new job's ID. If the jobs are never created, the next sweep removes the parts.
-func (s Manager) StoreInherited(g *entropy.Group) error {
+func (s Manager) StoreInherited(g *jobs.Group) error {
 	for i := range g.Jobs {
 		j := &g.Jobs[i]
 		if len(j.Inherited) == 0 {
@@ -338,7 +340,7 @@ func (s Manager) StoreInherited(g *entropy.Group) error {
 		if s.linker == nil {
 			return entropy.Errorf(entropy.CodeInvalid, "this control plane cannot resume jobs from checkpoints")
 		}
-		var manifests []entropy.CheckpointPart
+		var manifests []jobs.CheckpointPart
 		for _, c := range j.Inherited {
 			manifests = append(manifests, c.Manifest)
 		}

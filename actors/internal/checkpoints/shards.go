@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Each member of a multi-node job may save its own part of a checkpoint, called a shard, under a step number. When all
@@ -59,14 +60,14 @@ func (l *liveShards) of(j *entropy.Job) shardSet {
 
 type memberShards struct {
 	asked  bool
-	step   uint64                              // the last step that the member asked about
-	stored map[uint64]entropy.CheckpointCommit // by step
+	step   uint64                           // the last step that the member asked about
+	stored map[uint64]jobs.CheckpointCommit // by step
 }
 
 // store notes a shard whose parts are durable.
-func (m *memberShards) store(c *entropy.CheckpointCommit) {
+func (m *memberShards) store(c *jobs.CheckpointCommit) {
 	if m.stored == nil {
-		m.stored = make(map[uint64]entropy.CheckpointCommit, shardsKept)
+		m.stored = make(map[uint64]jobs.CheckpointCommit, shardsKept)
 	}
 	if _, again := m.stored[c.Seq]; !again && len(m.stored) == shardsKept {
 		delete(m.stored, slices.Min(slices.Collect(maps.Keys(m.stored))))
@@ -87,22 +88,22 @@ func (set shardSet) lacking(step uint64) (ranks []int) {
 // advise returns the reply to a member while some shards of a step are still missing. The reply says whether the
 // member's shard is already stored, is wanted now, must wait for another member to reach the step, or is useless
 // because another member has ended.
-func (set shardSet) advise(members []entropy.JobMember, rank int, step uint64) *entropy.ShardAdvice {
+func (set shardSet) advise(members []jobs.JobMember, rank int, step uint64) *jobs.ShardAdvice {
 	lacking := set.lacking(step)
-	a := &entropy.ShardAdvice{State: entropy.ShardWanted, Member: lacking[0]}
+	a := &jobs.ShardAdvice{State: jobs.ShardWanted, Member: lacking[0]}
 	for i := range set {
 		a.Step = max(a.Step, set[i].step)
 	}
 	for _, i := range lacking {
 		switch {
 		case members[i].End != "":
-			return &entropy.ShardAdvice{State: entropy.ShardVoid, Member: i}
+			return &jobs.ShardAdvice{State: jobs.ShardVoid, Member: i}
 		case !set[i].asked || set[i].step != step:
-			a.State, a.Member = entropy.ShardEarly, i
+			a.State, a.Member = jobs.ShardEarly, i
 		}
 	}
 	if !slices.Contains(lacking, rank) {
-		a.State = entropy.ShardStored
+		a.State = jobs.ShardStored
 	}
 	return a
 }
@@ -110,21 +111,21 @@ func (set shardSet) advise(members []entropy.JobMember, rank int, step uint64) *
 // forget drops the shards of a step and of all steps before it.
 func (set shardSet) forget(step uint64) {
 	for i := range set {
-		maps.DeleteFunc(set[i].stored, func(n uint64, _ entropy.CheckpointCommit) bool { return n <= step })
+		maps.DeleteFunc(set[i].stored, func(n uint64, _ jobs.CheckpointCommit) bool { return n <= step })
 	}
 }
 
 // commitShard answers a member's poll about a step, or accepts its shard. The last shard of a step completes
 // the checkpoint. The caller holds the job's lock, and must have read j under it.
-func (s *Service) commitShard(ctx context.Context, j *entropy.Job, c *entropy.CheckpointCommit) (reply entropy.CheckpointReply, err error) {
+func (s *Service) commitShard(ctx context.Context, j *entropy.Job, c *jobs.CheckpointCommit) (reply jobs.CheckpointReply, err error) {
 	members, set := j.Members(), s.shards.of(j)
 	if set == nil {
 		return reply, entropy.Errorf(entropy.CodeSuperseded, "assignment %s of job %s has ended", c.AssignmentID, j.ID)
 	}
 	if n := len(j.Checkpoints); n > 0 && j.Checkpoints[n-1].AssignmentID == j.Lease.AssignmentID && j.Checkpoints[n-1].Seq >= c.Seq {
-		return entropy.CheckpointReply{Repeat: true, Shard: &entropy.ShardAdvice{State: entropy.ShardWhole, Step: j.Checkpoints[n-1].Seq}}, nil
+		return jobs.CheckpointReply{Repeat: true, Shard: &jobs.ShardAdvice{State: jobs.ShardWhole, Step: j.Checkpoints[n-1].Seq}}, nil
 	}
-	rank := slices.IndexFunc(members, func(m entropy.JobMember) bool { return m.AssignmentID == c.AssignmentID })
+	rank := slices.IndexFunc(members, func(m jobs.JobMember) bool { return m.AssignmentID == c.AssignmentID })
 	set[rank].asked, set[rank].step = true, c.Seq
 	if !c.Asks() {
 		if _, reply.Missing, err = readManifest(s.cfg.Store, c); err != nil || len(reply.Missing) > 0 {
@@ -133,7 +134,7 @@ func (s *Service) commitShard(ctx context.Context, j *entropy.Job, c *entropy.Ch
 		set[rank].store(c)
 	}
 	if len(set.lacking(c.Seq)) > 0 {
-		return entropy.CheckpointReply{Shard: set.advise(members, rank, c.Seq)}, nil
+		return jobs.CheckpointReply{Shard: set.advise(members, rank, c.Seq)}, nil
 	}
 	whole, m, err := s.joinShards(ctx, set, *c)
 	if err == nil {
@@ -143,13 +144,13 @@ func (s *Service) commitShard(ctx context.Context, j *entropy.Job, c *entropy.Ch
 		delete(set[rank].stored, c.Seq) // the member will resend its shard, or report that it was rejected
 		return reply, err
 	}
-	reply.Shard = &entropy.ShardAdvice{State: entropy.ShardWhole, Step: c.Seq}
+	reply.Shard = &jobs.ShardAdvice{State: jobs.ShardWhole, Step: c.Seq}
 	return reply, nil
 }
 
 // joinShards stores one manifest for all shards of c's step, durably, and returns its commit.
-func (s *Service) joinShards(ctx context.Context, set shardSet, c entropy.CheckpointCommit) (entropy.CheckpointCommit, *entropy.CheckpointManifest, error) {
-	store, whole := s.cfg.Store, &entropy.CheckpointManifest{Format: entropy.CheckpointFormat}
+func (s *Service) joinShards(ctx context.Context, set shardSet, c jobs.CheckpointCommit) (jobs.CheckpointCommit, *jobs.CheckpointManifest, error) {
+	store, whole := s.cfg.Store, &jobs.CheckpointManifest{Format: jobs.CheckpointFormat}
 	gone := entropy.Errorf(entropy.CodeUnavailable, "parts of step %d of job %s are missing", c.Seq, c.JobID).WithHint("try again")
 	c.Uploaded = 0
 	for rank := range set {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // forgetful is a journal that has pruned the job "pruned", and cannot read any other.
@@ -30,7 +31,7 @@ type jobStore struct {
 
 func (s *jobStore) CheckpointJobs() ([]entropy.JobID, error) { return slices.Clone(s.jobs), nil }
 
-func (s *jobStore) PruneCheckpoints(id entropy.JobID, _ []entropy.CheckpointPart) error {
+func (s *jobStore) PruneCheckpoints(id entropy.JobID, _ []jobs.CheckpointPart) error {
 	s.jobs = slices.DeleteFunc(s.jobs, func(other entropy.JobID) bool { return other == id })
 	return nil
 }

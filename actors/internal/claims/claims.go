@@ -16,6 +16,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/actorrows"
 )
 
@@ -49,18 +50,18 @@ type Request struct {
 type Claim struct {
 	Assignment entropy.AssignmentID
 	Requests   []Request
-	Refused    []string             // names whose claims are dropped, because their submission was rejected
-	Existing   []entropy.ChildClaim // children created under an earlier release, which recorded no claims
-	Replays    bool                 // the attempt has requested none of the children in Existing yet, so it may reuse them all
-	Timeouts   Timeouts             // the job's message receives that timed out before these requests; see timeouts.go
-	Unsaved    bool                 // the attempt has received messages or notices since it last saved its state
+	Refused    []string          // names whose claims are dropped, because their submission was rejected
+	Existing   []jobs.ChildClaim // children created under an earlier release, which recorded no claims
+	Replays    bool              // the attempt has requested none of the children in Existing yet, so it may reuse them all
+	Timeouts   Timeouts          // the job's message receives that timed out before these requests; see timeouts.go
+	Unsaved    bool              // the attempt has received messages or notices since it last saved its state
 }
 
 // Send sends the claim to the actor of the calling job.
-func (c *Claim) Send(ctx context.Context, jobs *es.Shards) ([]Named, error) {
-	caller := entropy.SpawnerFrom(ctx)
+func (c *Claim) Send(ctx context.Context, shards *es.Shards) ([]Named, error) {
+	caller := jobs.SpawnerFrom(ctx)
 	c.Assignment = caller.AssignmentID
-	v, err := jobs.Ask(ctx, string(caller.JobID), c).Await(ctx)
+	v, err := shards.Ask(ctx, string(caller.JobID), c).Await(ctx)
 	names, _ := v.([]Named)
 	return names, err
 }
@@ -71,7 +72,7 @@ func First(j *entropy.Job) bool { return j.ActorRecord().Claims == 0 && j.ActorR
 // Save asks a job's actor to store the job's state. Later attempts start from that state, so the claims made so far are
 // closed and no longer match requests.
 type Save struct {
-	entropy.SaveState
+	jobs.SaveState
 	UnreadEnds bool // a child has ended and the job has not been told, so it would wake at once
 }
 
@@ -106,7 +107,7 @@ type Table struct {
 }
 
 type claim struct {
-	entropy.ChildClaim
+	jobs.ChildClaim
 	order     int
 	held      bool
 	inherited bool
@@ -142,13 +143,13 @@ func (t *Table) begin(attempt entropy.AssignmentID) {
 func spec(name string) string { return name[:strings.LastIndexByte(name, '/')+1] }
 
 // Apply updates the table with an event of the job. Applying the result of [Table.Claim] changes nothing.
-func (t *Table) Apply(e *entropy.JobEvent) {
+func (t *Table) Apply(e *jobs.JobEvent) {
 	switch {
-	case e.Type == entropy.JobStarted:
+	case e.Type == jobs.JobStarted:
 		if t.newMail = 0; t.leaving {
 			t.closeHeld()
 		}
-	case e.Type == entropy.JobSnoozed, e.Type == entropy.JobCheckpointed, e.Type == entropy.JobSlept:
+	case e.Type == jobs.JobSnoozed, e.Type == jobs.JobCheckpointed, e.Type == jobs.JobSlept:
 		// The next attempt continues instead of repeating this one. It must not replay receive timeouts, or reuse a
 		// job.Unique child from an earlier time period.
 		t.forgetTimeouts()
@@ -157,28 +158,28 @@ func (t *Table) Apply(e *entropy.JobEvent) {
 				c.Work = ""
 			}
 		}
-	case e.Type == entropy.JobMessageReceived:
+	case e.Type == jobs.JobMessageReceived:
 		t.newMail = cmp.Or(t.newMail, e.Attrs.Mail.Number)
-	case e.Type == entropy.JobMessageReplied && e.Attrs.Actor != nil && e.Attrs.Actor.Handling != nil:
+	case e.Type == jobs.JobMessageReplied && e.Attrs.Actor != nil && e.Attrs.Actor.Handling != nil:
 		t.begin(e.Attrs.AssignmentID)
 		t.closeCausedBy(e.Attrs.Mail.Number)
-	case e.Type == entropy.JobChildrenClaimed:
+	case e.Type == jobs.JobChildrenClaimed:
 		t.begin(e.Attrs.AssignmentID)
 		t.leaving = e.Attrs.Actor.WakeAfter != nil
 		for _, c := range e.Attrs.Actor.Claims {
 			t.note(c)
 		}
-	case e.Type == entropy.JobStateSaved && e.Attrs.Actor.Spare:
+	case e.Type == jobs.JobStateSaved && e.Attrs.Actor.Spare:
 		t.begin(e.Attrs.AssignmentID)
 		t.closeHeld()
-	case e.Type == entropy.JobStateSaved:
+	case e.Type == jobs.JobStateSaved:
 		*t = *New()
 	}
 }
 
 func (t *Table) closeHeld() {
 	for _, c := range t.held {
-		t.note(entropy.ChildClaim{Name: c.Name})
+		t.note(jobs.ChildClaim{Name: c.Name})
 	}
 	t.leaving = false
 }
@@ -192,12 +193,12 @@ func (t *Table) closeCausedBy(message uint64) {
 			if !c.held {
 				t.orphans++
 			}
-			t.note(entropy.ChildClaim{Name: c.Name})
+			t.note(jobs.ChildClaim{Name: c.Name})
 		}
 	}
 }
 
-func (t *Table) note(x entropy.ChildClaim) {
+func (t *Table) note(x jobs.ChildClaim) {
 	if x.Name == AllTimeouts {
 		t.forgetTimeouts()
 		return
@@ -236,15 +237,15 @@ func (t *Table) Spare(attempt entropy.AssignmentID, through uint64) bool {
 
 // Claim assigns a name to each request, and returns the command that records the claims. If the command fails, the
 // table must be rebuilt. The delivered argument is the number of the last message that the attempt may have received.
-func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entropy.ClaimChildren) {
+func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, jobs.ClaimChildren) {
 	t.begin(m.Assignment)
-	cmd, names := entropy.ClaimChildren{AssignmentID: m.Assignment}, make([]Named, len(m.Requests))
-	record := func(c entropy.ChildClaim) {
+	cmd, names := jobs.ClaimChildren{AssignmentID: m.Assignment}, make([]Named, len(m.Requests))
+	record := func(c jobs.ChildClaim) {
 		t.note(c)
 		cmd.Claims = append(cmd.Claims, c)
 	}
 	for _, name := range m.Refused {
-		record(entropy.ChildClaim{Name: name})
+		record(jobs.ChildClaim{Name: name})
 	}
 	if First(j) {
 		for _, c := range m.Existing {
@@ -267,7 +268,7 @@ func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entr
 			names[i].Name = fmt.Sprintf("%s@%d", r.Name, j.Attempt)
 		}
 		if c == nil || !c.held {
-			record(entropy.ChildClaim{Request: r.Name, Work: r.Work, Name: names[i].Name,
+			record(jobs.ChildClaim{Request: r.Name, Work: r.Work, Name: names[i].Name,
 				Message: j.ActorRecord().Handling, Last: delivered, Timeouts: m.Timeouts.take()})
 		}
 	}

@@ -6,13 +6,14 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // An attempt submitted the same child three times: twice under an older release, which recorded no claims, and once
 // after the upgrade. Later attempts get those children in the same order.
 func TestChildrenFromBeforeAnUpgradeKeepTheirPlaces(t *testing.T) {
 	table, j := New(), new(entropy.Job)
-	old := []entropy.ChildClaim{{Name: Adopted + "1", Work: "w"}, {Name: Adopted + "2", Work: "w"}}
+	old := []jobs.ChildClaim{{Name: Adopted + "1", Work: "w"}, {Name: Adopted + "2", Work: "w"}}
 	table.Claim(j, &Claim{Assignment: "first", Existing: old, Requests: []Request{{Name: "key:x/3", ID: "3", Work: "w"}}}, 0)
 	for _, spec := range []string{"x", "changed"} {
 		for i, want := range []string{Adopted + "1", Adopted + "2", "key:x/3"} {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Suppose that an actor job's receive times out, and the job then creates a child or timer. In a later attempt, the
@@ -22,8 +23,8 @@ const maxTimeouts = 100
 // Received tells a job's actor how a receive has ended.
 type Received struct {
 	Assignment entropy.AssignmentID
-	Timeout    *entropy.ReceiveTimeout // nil if there are messages
-	Messages   []entropy.Mail
+	Timeout    *jobs.ReceiveTimeout // nil if there are messages
+	Messages   []jobs.Mail
 }
 
 // AllTimeouts is a special name in Claim.Refused that discards all recorded receive timeouts.
@@ -32,7 +33,7 @@ const AllTimeouts = "timeouts"
 // Timeouts collects the receives that have timed out since the running attempt last got a message. They are journaled
 // with the attempt's next claim.
 type Timeouts struct {
-	list    []entropy.ReceiveTimeout
+	list    []jobs.ReceiveTimeout
 	claimed bool // a claim was made after these timeouts
 	open    bool // the job has not saved its state since that claim
 }
@@ -58,13 +59,13 @@ func (s *Timeouts) Add(m Received) {
 }
 
 // Apply updates s with an event of the job.
-func (s *Timeouts) Apply(e *entropy.JobEvent) {
+func (s *Timeouts) Apply(e *jobs.JobEvent) {
 	switch e.Type {
-	case entropy.JobStarted:
+	case jobs.JobStarted:
 		*s = Timeouts{}
-	case entropy.JobChildrenClaimed:
+	case jobs.JobChildrenClaimed:
 		s.claimed, s.open = true, true
-	case entropy.JobStateSaved, entropy.JobCheckpointed: // keep only the last timeout: the next attempt may repeat that receive
+	case jobs.JobStateSaved, jobs.JobCheckpointed: // keep only the last timeout: the next attempt may repeat that receive
 		if s.list, s.open = s.list[max(0, len(s.list)-1):], false; len(s.list) > 0 {
 			s.list[0].Saved = true
 		}
@@ -72,7 +73,7 @@ func (s *Timeouts) Apply(e *entropy.JobEvent) {
 }
 
 // take returns the timeouts to record with a claim, or nil if an open claim already has them.
-func (s *Timeouts) take() []entropy.ReceiveTimeout {
+func (s *Timeouts) take() []jobs.ReceiveTimeout {
 	if s.open {
 		return nil
 	}
@@ -84,32 +85,32 @@ func (s *Timeouts) take() []entropy.ReceiveTimeout {
 // receive timed out are held back until that timeout is replayed. The reply is a [Replayed].
 type Replay struct {
 	Assignment entropy.AssignmentID
-	Query      entropy.MailQuery
-	Messages   []entropy.Mail
+	Query      jobs.MailQuery
+	Messages   []jobs.Mail
 }
 
 // Replayed holds the messages that precede the next timeout recorded by an earlier attempt.
 type Replayed struct {
-	Messages []entropy.Mail
-	Timeout  *entropy.ReceiveTimeout // set if the receive must time out now, as it did in an earlier attempt
+	Messages []jobs.Mail
+	Timeout  *jobs.ReceiveTimeout // set if the receive must time out now, as it did in an earlier attempt
 }
 
 // timeout is a receive timeout recorded by an earlier attempt. Count is the number of replays left.
 type timeout struct {
-	entropy.ReceiveTimeout
+	jobs.ReceiveTimeout
 	of *claim
 }
 
 // follows returns a function that reports whether a message, or the notice that a child has ended, arrived after the
 // timeout x.
-func follows(x *entropy.ReceiveTimeout) func(entropy.Mail) bool {
-	return func(m entropy.Mail) bool {
+func follows(x *jobs.ReceiveTimeout) func(jobs.Mail) bool {
+	return func(m jobs.Mail) bool {
 		return m.Number > x.After || m.Ended != "" && x.Ends != nil && m.Seq > *x.Ends
 	}
 }
 
 // Outdates reports whether any of the messages came after a recorded timeout.
-func (t *Table) Outdates(messages []entropy.Mail) bool {
+func (t *Table) Outdates(messages []jobs.Mail) bool {
 	for _, c := range t.timed {
 		for i := range c.Timeouts {
 			if slices.ContainsFunc(messages, follows(&c.Timeouts[i])) {
@@ -129,7 +130,7 @@ func (t *Table) forgetTimeouts() {
 
 // covers reports whether the recorded timeout x applies to the receive q. It does if q, made at the same moment as the
 // original receive, would also have returned nothing.
-func (x *timeout) covers(q *entropy.MailQuery) bool {
+func (x *timeout) covers(q *jobs.MailQuery) bool {
 	if q.Ends != nil && x.Ends == nil {
 		return false
 	}
@@ -158,7 +159,7 @@ func (t *Table) Replay(m *Replay) Replayed {
 // noteNew is called when the attempt makes a claim that matches no earlier one. It drops the receive timeouts that were
 // recorded before the last save. The new claim suggests that the attempt resumed after those receives and took a
 // different path, so they must not be replayed.
-func (t *Table) noteNew(c entropy.ChildClaim) {
+func (t *Table) noteNew(c jobs.ChildClaim) {
 	if c.Request == "" || strings.HasPrefix(c.Work, exact) { // neither a closed claim nor an explicit key shows a different path
 		return
 	}

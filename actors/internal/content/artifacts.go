@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/floor"
 	"github.com/entropy-fabric/entropy/internal/files/flush"
 )
@@ -92,7 +94,7 @@ func (s *Service) archiveOne(w *tar.Writer, a *entropy.Artifact, offset int64, a
 // maxStaged is the size limit in bytes for each artifact in a batch upload, which is held in memory.
 const maxStaged = 1 << 20
 
-// StageArtifacts implements [entropy.WorkerService].
+// StageArtifacts implements [service.WorkerService].
 func (s *Service) StageArtifacts(ctx context.Context, id entropy.JobID, a entropy.AssignmentID, archive io.Reader) (missing []string, err error) {
 	if err := s.cfg.Jobs.MayAccept(ctx, id, a); err != nil {
 		return nil, err
@@ -107,7 +109,7 @@ func (s *Service) StageArtifacts(ctx context.Context, id entropy.JobID, a entrop
 		if err == io.EOF {
 			return missing, nil
 		}
-		if err != nil || !entropy.ValidSHA256(h.Name) || h.Size > maxStaged || n == entropy.MaxBatch {
+		if err != nil || !core.ValidSHA256(h.Name) || h.Size > maxStaged || n == entropy.MaxBatch {
 			return nil, entropy.Errorf(entropy.CodeInvalid, "the archive is truncated or invalid: "+
 				"it must hold at most %d files of up to %d bytes, each named by its SHA-256", entropy.MaxBatch, maxStaged)
 		}
@@ -177,8 +179,8 @@ func (s *Service) checkPruned(j *entropy.Job, list ...entropy.Artifact) error {
 		WithHint("run the job again, or restore an older backup into another directory")
 }
 
-// StageArtifact implements entropy.WorkerService.
-func (s *Service) StageArtifact(ctx context.Context, u entropy.ArtifactUpload, r io.Reader) (int64, error) {
+// StageArtifact implements service.WorkerService.
+func (s *Service) StageArtifact(ctx context.Context, u jobs.ArtifactUpload, r io.Reader) (int64, error) {
 	if err := s.cfg.Jobs.MayAccept(ctx, u.JobID, u.AssignmentID); err != nil {
 		return 0, err
 	}
@@ -198,7 +200,7 @@ func (s *Service) StageArtifact(ctx context.Context, u entropy.ArtifactUpload, r
 }
 
 // admitChanges refuses changes that exceed the tenant's allowance or the whole disk, before any space is set aside.
-func (s *Service) admitChanges(ctx context.Context, u *entropy.ArtifactUpload) error {
+func (s *Service) admitChanges(ctx context.Context, u *jobs.ArtifactUpload) error {
 	if store, ok := s.cfg.Store.(interface{ CheckpointRoom(n int64) error }); ok && u.Offset == 0 && u.Size > floor.Small {
 		if err := store.CheckpointRoom(u.Changes); floor.TooSmall(err) {
 			return err

@@ -7,21 +7,22 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/disk"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // askForUpload sets a reply that tells the worker to upload a job's output and artifacts separately. It is used when
 // they came inline with the job's completion report and could not be stored. If the problem persists, the separate
 // upload reports the error.
 
-func askForUpload(reply *entropy.CompletionReply, err error) {
-	reply.Verdict, reply.Message = entropy.VerdictReupload, err.Error()
+func askForUpload(reply *jobs.CompletionReply, err error) {
+	reply.Verdict, reply.Message = jobs.VerdictReupload, err.Error()
 }
 
 // StoreResults stores the output and artifacts of each completion whose reply has no verdict yet. In the result,
 // unpublished[i] is true if the artifacts of items[i] were not made permanent; see [Service.publish].
-func (s Manager) StoreResults(ctx context.Context, items []entropy.Completion, replies []entropy.CompletionReply) (unpublished []bool) {
+func (s Manager) StoreResults(ctx context.Context, items []jobs.Completion, replies []jobs.CompletionReply) (unpublished []bool) {
 	unpublished = make([]bool, len(items))
-	outputs := make(map[entropy.AssignmentID]*entropy.Attachment)
+	outputs := make(map[entropy.AssignmentID]*jobs.Attachment)
 	var files sync.WaitGroup
 	var charges []func(stored bool)
 	for i := range items {
@@ -56,14 +57,14 @@ func (s Manager) StoreResults(ctx context.Context, items []entropy.Completion, r
 
 // admitOutput checks and charges the output that a completion carries inline, as [Service.AppendLog] does for uploaded
 // output.
-func (s *Service) admitOutput(ctx context.Context, c *entropy.Completion) (done func(stored bool), err error) {
+func (s *Service) admitOutput(ctx context.Context, c *jobs.Completion) (done func(stored bool), err error) {
 	if err := s.cfg.Jobs.MayAccept(ctx, c.JobID, c.AssignmentID); err != nil {
 		return nil, err
 	}
 	return s.cfg.Disk.ChargeAttached(ctx, c)
 }
 
-func (s *Service) putLogs(ctx context.Context, outputs map[entropy.AssignmentID]*entropy.Attachment) error {
+func (s *Service) putLogs(ctx context.Context, outputs map[entropy.AssignmentID]*jobs.Attachment) error {
 	if s.logPutter != nil {
 		return s.logPutter.PutLogs(outputs)
 	}
@@ -81,9 +82,9 @@ func (s *Service) putLogs(ctx context.Context, outputs map[entropy.AssignmentID]
 }
 
 // stageAttachedFiles stages the artifacts that a completion carries, and reports whether it succeeded.
-func (s *Service) stageAttachedFiles(ctx context.Context, c *entropy.Completion, reply *entropy.CompletionReply) bool {
+func (s *Service) stageAttachedFiles(ctx context.Context, c *jobs.Completion, reply *jobs.CompletionReply) bool {
 	for i := 0; c.Attached != nil && i < min(len(c.Attached.Files), len(c.Artifacts)); i++ {
-		u := entropy.ArtifactUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, SHA256: c.Artifacts[i].SHA256, Size: c.Artifacts[i].Size}
+		u := jobs.ArtifactUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, SHA256: c.Artifacts[i].SHA256, Size: c.Artifacts[i].Size}
 		if _, err := s.StageArtifact(ctx, u, bytes.NewReader(c.Attached.Files[i])); err != nil {
 			askForUpload(reply, err)
 			return false
@@ -95,13 +96,13 @@ func (s *Service) stageAttachedFiles(ctx context.Context, c *entropy.Completion,
 // publish makes a completion's artifacts permanent before its verdict is decided, and reports whether it did. A
 // completion that can no longer be accepted needs no files. On other failures, publish sets a verdict in reply
 // that makes the worker resend the completion, because a job must not succeed without its files.
-func (s *Service) publish(ctx context.Context, c *entropy.Completion, reply *entropy.CompletionReply) bool {
+func (s *Service) publish(ctx context.Context, c *jobs.Completion, reply *jobs.CompletionReply) bool {
 	switch err := s.cfg.Jobs.MayAccept(ctx, c.JobID, c.AssignmentID); entropy.ErrorCode(err) {
 	case "":
 	case entropy.CodeSuperseded, entropy.CodeForbidden, entropy.CodeNotFound:
 		return false
 	default:
-		reply.Verdict, reply.Message = entropy.VerdictRetry, err.Error()
+		reply.Verdict, reply.Message = jobs.VerdictRetry, err.Error()
 		return false
 	}
 	missing, err := s.publisher.publish(ctx, s.cfg.Store, c, c.Artifacts)
@@ -110,10 +111,10 @@ func (s *Service) publish(ctx context.Context, c *entropy.Completion, reply *ent
 	}
 	switch {
 	case err != nil:
-		reply.Verdict, reply.Message = entropy.VerdictRetry, err.Error()
+		reply.Verdict, reply.Message = jobs.VerdictRetry, err.Error()
 		return false
 	case len(missing) > 0:
-		reply.Verdict, reply.Missing = entropy.VerdictReupload, missing
+		reply.Verdict, reply.Missing = jobs.VerdictReupload, missing
 		reply.Message = "artifacts are missing or do not match"
 		return false
 	}

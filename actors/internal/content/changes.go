@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // publishChanges makes the tree of a delivery permanent, and returns the hashes that are not staged.
-func (s *Service) publishChanges(ctx context.Context, c *entropy.Completion) (missing []string, err error) {
+func (s *Service) publishChanges(ctx context.Context, c *jobs.Completion) (missing []string, err error) {
 	if missing, err = s.publisher.publish(ctx, s.cfg.Store, c, c.Blobs); err != nil || len(missing) > 0 {
 		return missing, err
 	}
@@ -53,8 +55,8 @@ func (s *Service) selectChanges(ctx context.Context, j *entropy.Job, hashes []st
 // checkOwner admits a job's owner, admins and callers in this process. It also admits an actor, which the API confines
 // to its own descendants.
 func (s *Service) checkOwner(ctx context.Context, j *entropy.Job) error {
-	who := entropy.PrincipalFrom(ctx)
-	if who.Role == "" || who.Role == entropy.RoleAdmin || who.Level == entropy.RoleAdmin || who.Role == entropy.RoleJob {
+	who := core.PrincipalFrom(ctx)
+	if who.Role == "" || who.Role == core.RoleAdmin || who.Level == core.RoleAdmin || who.Role == core.RoleJob {
 		return nil
 	}
 	submitted := j.CreatedAt

@@ -8,6 +8,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/disk"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // When a project does not fit on the disk, the files that did fit belong to no job. Uploads are normally recorded only
@@ -27,7 +29,7 @@ type recentUploads struct {
 
 // trackUpload notes the start of an upload. Pass its outcome through the returned function.
 func (s *Service) trackUpload(ctx context.Context, hash string, size int64) (finish func(error) error) {
-	r, tenant := &s.recent, cmp.Or(entropy.PrincipalFrom(ctx).Within(), entropy.DefaultTenant)
+	r, tenant := &s.recent, cmp.Or(core.PrincipalFrom(ctx).Within(), jobs.DefaultTenant)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if time.Since(r.last) > recentTTL {

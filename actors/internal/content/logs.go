@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
 	"github.com/entropy-fabric/entropy/actors/internal/disk"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/longlog"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
@@ -107,8 +108,8 @@ func lostOutput(t *entropy.Attempt) bool {
 	return reasons.OutputLost.In(t.Message) || slices.ContainsFunc(t.Notes, reasons.OutputLost.In)
 }
 
-// AppendLog implements entropy.WorkerService.
-func (s *Service) AppendLog(ctx context.Context, u entropy.LogUpload, p []byte) (int64, error) {
+// AppendLog implements service.WorkerService.
+func (s *Service) AppendLog(ctx context.Context, u jobs.LogUpload, p []byte) (int64, error) {
 	if u.Stream != disk.Stdout && u.Stream != disk.Stderr {
 		return 0, entropy.Errorf(entropy.CodeInvalid, "invalid stream %q: must be stdout or stderr", u.Stream)
 	}

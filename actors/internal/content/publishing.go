@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 const (
@@ -38,7 +39,7 @@ type publication struct {
 }
 
 // publicationKey identifies the files of a completion, or of the delivery that follows it.
-func publicationKey(c *entropy.Completion, files []entropy.Artifact) string {
+func publicationKey(c *jobs.Completion, files []entropy.Artifact) string {
 	parts := []string{string(c.AssignmentID)}
 	if c.Delivery != nil {
 		parts = append(parts, "delivery")
@@ -51,7 +52,7 @@ func publicationKey(c *entropy.Completion, files []entropy.Artifact) string {
 
 // publish is like [Store.Publish], but returns errPublishing if large files take long. The work then continues, and a
 // later call returns its outcome.
-func (p *publisher) publish(ctx context.Context, store Store, c *entropy.Completion, files []entropy.Artifact) ([]string, error) {
+func (p *publisher) publish(ctx context.Context, store Store, c *jobs.Completion, files []entropy.Artifact) ([]string, error) {
 	var size int64
 	for i := range files {
 		size += files[i].Size

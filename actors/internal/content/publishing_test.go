@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 var largeFiles = []entropy.Artifact{{Size: 1 << 30}}
@@ -34,11 +35,11 @@ func TestACompletionDoesNotWaitForTheStandby(t *testing.T) {
 		var p publisher
 		store, began := &replicated{copied: make(chan struct{})}, time.Now()
 		for range 3 {
-			if _, err := p.publish(t.Context(), store, &entropy.Completion{AssignmentID: "slow"}, largeFiles); !errors.Is(err, errPublishing) {
+			if _, err := p.publish(t.Context(), store, &jobs.Completion{AssignmentID: "slow"}, largeFiles); !errors.Is(err, errPublishing) {
 				t.Fatal(err)
 			}
 		}
-		if _, err := p.publish(t.Context(), store, &entropy.Completion{AssignmentID: "other"}, largeFiles); err != nil {
+		if _, err := p.publish(t.Context(), store, &jobs.Completion{AssignmentID: "other"}, largeFiles); err != nil {
 			t.Error(err)
 		}
 		if time.Since(began) != publishWait || store.calls.Load() != 1 {
@@ -46,7 +47,7 @@ func TestACompletionDoesNotWaitForTheStandby(t *testing.T) {
 		}
 		close(store.copied)
 		synctest.Wait()
-		if _, err := p.publish(t.Context(), store, &entropy.Completion{AssignmentID: "slow"}, largeFiles); err != nil {
+		if _, err := p.publish(t.Context(), store, &jobs.Completion{AssignmentID: "slow"}, largeFiles); err != nil {
 			t.Error(err)
 		}
 	})
@@ -66,7 +67,7 @@ func (s *slowDisk) Publish(context.Context, entropy.AssignmentID, []entropy.Arti
 func TestARepeatedCompletionGetsTheOutcomeOfASlowDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p publisher
-		store, c := &slowDisk{}, &entropy.Completion{AssignmentID: "a"}
+		store, c := &slowDisk{}, &jobs.Completion{AssignmentID: "a"}
 		for _, want := range [][]string{{"hash"}, nil} {
 			store.missing = want
 			if _, err := p.publish(t.Context(), store, c, largeFiles); !errors.Is(err, errPublishing) {
@@ -83,7 +84,7 @@ func TestARepeatedCompletionGetsTheOutcomeOfASlowDisk(t *testing.T) {
 func TestSmallFilesArePublishedInOneCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p publisher
-		if _, err := p.publish(t.Context(), &slowDisk{}, &entropy.Completion{AssignmentID: "a"}, []entropy.Artifact{{Size: 100}}); err != nil {
+		if _, err := p.publish(t.Context(), &slowDisk{}, &jobs.Completion{AssignmentID: "a"}, []entropy.Artifact{{Size: 100}}); err != nil {
 			t.Error(err)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
@@ -21,19 +22,19 @@ func (s *Service) confinedTenant(ctx context.Context) string {
 	if s.uploads == nil {
 		return ""
 	}
-	return entropy.PrincipalFrom(ctx).Within()
+	return core.PrincipalFrom(ctx).Within()
 }
 
 // downloaderOf returns the owner under which the caller's downloads are recorded. That is not the tenant, whose other
 // users may not read a job's changes.
 func downloaderOf(ctx context.Context) string {
-	who := entropy.PrincipalFrom(ctx)
+	who := core.PrincipalFrom(ctx)
 	return "downloads-" + tree.Sum(fmt.Append(nil, who.String(), " ", who.Within(), " ", who.Since.UnixNano()))[:32]
 }
 
 // noteDownload records that a user has some blobs, so that their next job need not upload them. It skips small ones.
 func (s *Service) noteDownload(ctx context.Context, blobs ...entropy.Artifact) {
-	if s.confinedTenant(ctx) == "" || entropy.PrincipalFrom(ctx).Role == entropy.RoleJob {
+	if s.confinedTenant(ctx) == "" || core.PrincipalFrom(ctx).Role == core.RoleJob {
 		return
 	}
 	for _, b := range blobs {
@@ -64,7 +65,7 @@ func (s *Service) putOwned(ctx context.Context, hash string, size int64, r io.Re
 	return store.NoteOwner(tenant, hash)
 }
 
-// ResumeBlob implements entropy.BlobResumer.
+// ResumeBlob implements jobs.BlobResumer.
 func (s *Service) ResumeBlob(ctx context.Context, hash string, size, offset int64, r io.Reader) (int64, error) {
 	tenant, store := s.confinedTenant(ctx), s.uploads
 	if store == nil {
@@ -210,14 +211,14 @@ func (s *Service) PutBlob(ctx context.Context, hash string, size int64, r io.Rea
 // HasBlobs implements entropy.Service.
 func (s *Service) HasBlobs(ctx context.Context, hashes []string) ([]string, error) {
 	for _, h := range hashes {
-		if !entropy.ValidSHA256(h) {
+		if !core.ValidSHA256(h) {
 			return nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a SHA-256 in lower-case hex", h)
 		}
 	}
 	return s.missingFor(ctx, hashes), nil
 }
 
-// OpenBlob implements entropy.WorkerService.
+// OpenBlob implements service.WorkerService.
 func (s *Service) OpenBlob(_ context.Context, hash string) (io.ReadCloser, error) {
 	r, _, err := s.cfg.Store.Open(hash)
 	return r, err

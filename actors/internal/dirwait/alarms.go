@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -25,7 +25,7 @@ func (t *Table) SetStalled(k Key, tenant, job string, stalled bool) {
 
 // Alarms returns an alarm for each tenant with stalled jobs, or only for the given one unless that is "". They omit the
 // paths, because alarms are sent to notification targets.
-func (t *Table) Alarms(tenant string) (all []entropy.Alarm) {
+func (t *Table) Alarms(tenant string) (all []service.Alarm) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	workers, example := make(map[string][]string), make(map[string]string)

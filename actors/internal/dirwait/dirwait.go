@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
@@ -40,7 +41,7 @@ func KeyOf(j *entropy.Job) Key {
 // Deletion returns the message of a worker that found a job's directory deleted, or "". Such a job waits no more.
 func Deletion(j *entropy.Job) string {
 	for i := range j.Attempts {
-		if t := &j.Attempts[i]; t.End == entropy.EndReleased && reasons.DirectoryDeleted.In(t.Message) {
+		if t := &j.Attempts[i]; t.End == jobs.EndReleased && reasons.DirectoryDeleted.In(t.Message) {
 			return t.Message
 		}
 	}
@@ -112,7 +113,7 @@ func (t *Table) Changed(before, j *entropy.Job, now func() time.Time) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if last := j.LastAttempt(); last != nil && last.End == entropy.EndReleased && before != nil && before.State == entropy.Assigned {
+	if last := j.LastAttempt(); last != nil && last.End == jobs.EndReleased && before != nil && before.State == entropy.Assigned {
 		if w, problem, ok := reasons.DirectoryWait.Cut(last.Message); ok {
 			t.report(k, entropy.WorkerID(w), problem, now())
 		}

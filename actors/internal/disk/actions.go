@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -12,7 +14,7 @@ import (
 // DiskUsage.Unpruned: data that the journal holds until it is pruned.
 
 func requestCharge(id entropy.ActionID, envelope []byte) *specCharge {
-	return &specCharge{id: entropy.JobID(entropy.Entity(entropy.KindAction, string(id))), record: max(0, int64(len(envelope))-freeRecord)}
+	return &specCharge{id: entropy.JobID(core.Entity(actions.KindAction, string(id))), record: max(0, int64(len(envelope))-freeRecord)}
 }
 
 // ChargeAction counts a user's action request against the tenant's disk quota. Call done once the request is recorded
@@ -20,11 +22,11 @@ func requestCharge(id entropy.ActionID, envelope []byte) *specCharge {
 func (s Manager) ChargeAction(ctx context.Context, id entropy.ActionID, envelope []byte) (done func(), err error) {
 	x := requestCharge(id, envelope)
 	x.grows = true
-	return s.hold(ctx, entropy.PrincipalFrom(ctx).Within(), x, "the action", false)
+	return s.hold(ctx, core.PrincipalFrom(ctx).Within(), x, "the action", false)
 }
 
 // endedSize returns the journal space charged for a user's finished action, or 0 for nil and any other action.
-func endedSize(a *entropy.Action) int64 {
+func endedSize(a *actions.Action) int64 {
 	if a == nil || !a.State.Terminal() {
 		return 0
 	}
@@ -42,7 +44,7 @@ func endedSize(a *entropy.Action) int64 {
 
 // ActionChanged updates the tenant's disk usage when an action has ended or got a late result. The change is already
 // committed, so no quota can refuse it. ActionChanged does not block.
-func (s Manager) ActionChanged(before, a *entropy.Action) {
+func (s Manager) ActionChanged(before, a *actions.Action) {
 	if n := endedSize(a) - endedSize(before); n > 0 && !s.limits(a.Tenant).none() {
 		s.accounts.account(a.Tenant).ended.Add(n)
 	}

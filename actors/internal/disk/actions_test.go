@@ -5,18 +5,22 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 func TestActionResultsAreBounded(t *testing.T) {
-	policy := &entropy.Policy{Tenants: map[string]entropy.TenantPolicy{"ann": {MaxDisk: 1000 * entropy.Unit}}}
+	policy := &entropy.Policy{Tenants: map[string]service.TenantPolicy{"ann": {MaxDisk: 1000 * entropy.Unit}}}
 	s := New(Config{Store: struct{ Store }{}, Policy: func() *entropy.Policy { return policy }, Now: func() time.Time { return time.Time{} }})
 	s.accounts.account("ann").count = new(usage)
-	ann := entropy.Principal{Role: entropy.RolePerson, Name: "ann", Level: entropy.RoleUser, Tenant: "ann"}
+	ann := core.Principal{Role: core.RolePerson, Name: "ann", Level: core.RoleUser, Tenant: "ann"}
 	const size = 128 << 10
-	a := &entropy.Action{State: entropy.ActionSucceeded, Principal: ann.String(), Tenant: "ann", Result: make([]byte, freeRecord+size)}
-	for kept := 0; kept <= entropy.MaxMailboxBytes+size; kept += size {
-		done, err := s.ChargeAction(entropy.WithPrincipal(t.Context(), ann), "a", []byte("{}"))
-		if done(); (err != nil) != (kept > entropy.MaxMailboxBytes) {
+	a := &actions.Action{State: entropy.ActionSucceeded, Principal: ann.String(), Tenant: "ann", Result: make([]byte, freeRecord+size)}
+	for kept := 0; kept <= jobs.MaxMailboxBytes+size; kept += size {
+		done, err := s.ChargeAction(core.WithPrincipal(t.Context(), ann), "a", []byte("{}"))
+		if done(); (err != nil) != (kept > jobs.MaxMailboxBytes) {
 			t.Fatalf("with %d bytes of results: %v", kept, err)
 		}
 		s.ActionChanged(nil, a)

@@ -10,12 +10,15 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// DeleteUploads implements entropy.DiskService.
-func (s *Service) DeleteUploads(ctx context.Context, tenant string) (deleted entropy.DeletedFiles, err error) {
+// DeleteUploads implements service.DiskService.
+func (s *Service) DeleteUploads(ctx context.Context, tenant string) (deleted service.DeletedFiles, err error) {
 	tenant = callerTenant(ctx, tenant)
 	defer s.accounts.expire(tenant)
 	err = s.withUsage(ctx, tenant, func(a *account) error {
@@ -31,17 +34,17 @@ func (s *Service) DeleteUploads(ctx context.Context, tenant string) (deleted ent
 	return deleted, err
 }
 
-// DeleteFiles implements entropy.DiskService.
-func (s *Service) DeleteFiles(ctx context.Context, id entropy.JobID) (deleted entropy.DeletedFiles, err error) {
+// DeleteFiles implements service.DiskService.
+func (s *Service) DeleteFiles(ctx context.Context, id entropy.JobID) (deleted service.DeletedFiles, err error) {
 	return s.deleteFiles(ctx, id, false)
 }
 
 // DiscardFiles is like DeleteFiles, but also discards files that a worker has not delivered yet.
-func (s *Service) DiscardFiles(ctx context.Context, id entropy.JobID) (entropy.DeletedFiles, error) {
+func (s *Service) DiscardFiles(ctx context.Context, id entropy.JobID) (service.DeletedFiles, error) {
 	return s.deleteFiles(ctx, id, true)
 }
 
-func (s *Service) deleteFiles(ctx context.Context, id entropy.JobID, discardPending bool) (deleted entropy.DeletedFiles, err error) {
+func (s *Service) deleteFiles(ctx context.Context, id entropy.JobID, discardPending bool) (deleted service.DeletedFiles, err error) {
 	if s.cfg.Store == nil {
 		return deleted, errNoDisk
 	}
@@ -159,7 +162,7 @@ func (s *Service) deletable(ctx context.Context, id entropy.JobID) ([]*entropy.J
 
 // deleteFilesOf records the deletion, and removes the job's output and checkpoints.
 func (s *Service) deleteFilesOf(ctx context.Context, j *entropy.Job) error {
-	if _, err := s.cfg.Jobs.Command(ctx, j.ID, &job.Command{Cmd: entropy.DeleteFiles{Principal: entropy.PrincipalFrom(ctx).String()}}); err != nil {
+	if _, err := s.cfg.Jobs.Command(ctx, j.ID, &job.Command{Cmd: jobs.DeleteFiles{Principal: core.PrincipalFrom(ctx).String()}}); err != nil {
 		return err
 	}
 	var attempts []entropy.AssignmentID

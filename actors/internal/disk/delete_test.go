@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // oneJob is a journal that returns the same answer for every job.
@@ -49,7 +50,7 @@ func TestJobsAreCheckedAgainBeforeTheirFilesAreDeleted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			store, policy := new(brokenTrash), new(entropy.Policy)
-			policy.Retention = entropy.Retention{Pinned: c.pinned}
+			policy.Retention = service.Retention{Pinned: c.pinned}
 			s := New(Config{Store: store, Jobs: &jobdir.Directory{Journal: c.journal}, Removal: new(sync.Mutex),
 				Policy: func() *entropy.Policy { return policy }, InputHashes: func(*entropy.JobSpec) []string { return nil }})
 			if n, err := s.deleteBatch(t.Context(), []*entropy.Job{listed}); n != 0 || err == nil || store.calls != c.trashed {

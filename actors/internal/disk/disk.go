@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/storagerows"
 )
 
@@ -32,7 +33,7 @@ type Store interface {
 type Config struct {
 	Store       Store       // if nil, only MaxStorage is enforced
 	Checkpoints interface { // may be nil
-		PruneCheckpoints(id entropy.JobID, keep []entropy.CheckpointPart) error
+		PruneCheckpoints(id entropy.JobID, keep []jobs.CheckpointPart) error
 	}
 	LogSize     func(a entropy.AssignmentID, stream string) int64
 	InputHashes func(spec *entropy.JobSpec) []string

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/actorrows"
 	"github.com/entropy-fabric/entropy/internal/pages"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -153,7 +155,7 @@ func (s *Service) weighAll(ctx context.Context, tenant string, a *account) error
 	s.weighJobs(ctx, a, nil)
 	for action, err := range pages.Actions(ctx, s.cfg.Actions, entropy.ActionFilter{Tenant: tenant}) {
 		if a.rows.fail(err); err == nil {
-			s.weigh(ctx, a, entropy.Entity(entropy.KindAction, string(action.ID)))
+			s.weigh(ctx, a, core.Entity(actions.KindAction, string(action.ID)))
 		}
 	}
 	return a.rows.check()
@@ -168,7 +170,7 @@ func (s *Service) weighJobs(ctx context.Context, a *account, states []entropy.St
 	}
 }
 
-func jobKey(id entropy.JobID) string { return entropy.Entity(entropy.KindJob, string(id)) }
+func jobKey(id entropy.JobID) string { return core.Entity(entropy.KindJob, string(id)) }
 
 // weigh updates the rows for the current state of a job or an action. It may have been pruned, and another tenant may
 // have reused its ID.
@@ -177,10 +179,10 @@ func (s *Service) weigh(ctx context.Context, a *account, entity string) {
 	entity, compacted := strings.CutPrefix(entity, actorrows.Compacted)
 	var f footprint
 	var err error
-	if kind, id := entropy.SplitEntity(entity); kind == entropy.KindAction {
-		var d entropy.Document
-		if d, err = s.cfg.Jobs.Journal.Document(ctx, entity); err == nil && d.(*entropy.Action).Tenant == u.tenant {
-			f = actionFootprint(d.(*entropy.Action))
+	if kind, id := entropy.SplitEntity(entity); kind == actions.KindAction {
+		var d core.Document
+		if d, err = s.cfg.Jobs.Journal.Document(ctx, entity); err == nil && d.(*actions.Action).Tenant == u.tenant {
+			f = actionFootprint(d.(*actions.Action))
 		}
 	} else {
 		delete(a.unmeasured, entropy.JobID(id))

@@ -9,6 +9,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/storagerows"
 )
 
@@ -26,7 +29,7 @@ type fakePlane struct {
 
 func (p *fakePlane) manager() Manager {
 	p.now = time.Unix(0, 0)
-	policy := &entropy.Policy{Tenants: map[string]entropy.TenantPolicy{"limited": {MaxDisk: entropy.Bytes(100)}}}
+	policy := &entropy.Policy{Tenants: map[string]service.TenantPolicy{"limited": {MaxDisk: entropy.Bytes(100)}}}
 	return New(Config{Store: p, Jobs: &jobdir.Directory{Journal: p}, Now: func() time.Time { return p.now }, Policy: func() *entropy.Policy { return policy },
 		Actions: func(context.Context, entropy.ActionFilter) (entropy.ActionPage, error) {
 			return entropy.ActionPage{}, nil
@@ -44,7 +47,7 @@ func (*fakePlane) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error)
 	return &entropy.Job{ID: id}, nil
 }
 
-func (*fakePlane) Documents(context.Context, string, func(entropy.Document) error) error { return nil }
+func (*fakePlane) Documents(context.Context, string, func(core.Document) error) error { return nil }
 
 func (*fakePlane) Changes(context.Context, string, int64, int) ([]storagerows.Change, error) {
 	return nil, nil
@@ -117,7 +120,7 @@ func TestScansWithoutATable(t *testing.T) {
 }
 
 func TestAPlainJobWritesNoRows(t *testing.T) {
-	a := &account{rows: newRows(entropy.DefaultTenant, nil)}
+	a := &account{rows: newRows(jobs.DefaultTenant, nil)}
 	if new(fakePlane).manager().weigh(t.Context(), a, "job:a"); len(a.rows.unsaved) > 0 {
 		t.Errorf("it wrote %v", a.rows.unsaved)
 	}

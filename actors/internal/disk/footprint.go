@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -77,7 +79,7 @@ type update struct {
 	lists map[string][]string // the hashes of the blobLists that the new footprint names
 }
 
-func actionFootprint(a *entropy.Action) footprint {
+func actionFootprint(a *actions.Action) footprint {
 	if _, person := rights.User(a.Principal); person && !a.State.Terminal() {
 		return footprint{Records: requestCharge(a.ID, a.Request).record}
 	}
@@ -247,7 +249,7 @@ func (u *update) referList(name string, as int, n int64) int64 {
 		for _, hash := range hashes {
 			l.Bytes += l.Refs * u.referBlob(hash, 0, as, n)
 		}
-	} else if n > 0 && l.Blobs == 1 && entropy.ValidSHA256(name) { // the tree's manifest may have been unreadable until now
+	} else if n > 0 && l.Blobs == 1 && core.ValidSHA256(name) { // the tree's manifest may have been unreadable until now
 		hashes := u.hashesOf(name, true)
 		l.Blobs, l.Bytes = int64(len(hashes)), 0
 		for _, hash := range hashes {
@@ -263,7 +265,7 @@ func (u *update) referList(name string, as int, n int64) int64 {
 // manifest, which is kept for as long as a job uses it. Other lists have a row.
 func (u *update) hashesOf(name string, create bool) []string {
 	switch {
-	case entropy.ValidSHA256(name):
+	case core.ValidSHA256(name):
 		return u.s.cfg.InputHashes(&entropy.JobSpec{Project: &entropy.Tree{SHA256: name}})
 	case create:
 		u.put(hashesKey+name, u.lists[name], 0)

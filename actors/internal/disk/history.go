@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/actorrows"
 )
 
@@ -39,7 +40,7 @@ func (u *update) historyOf(ctx context.Context, j *entropy.Job, compacted bool) 
 // ChargeHistory admits a reply, state or commit of the calling actor. These need no quota, because they free messages.
 // They are refused only while too much of the tenant's data awaits a prune.
 func (s Manager) ChargeHistory(ctx context.Context, id entropy.JobID, bytes int) error {
-	tenant := entropy.PrincipalFrom(ctx).Within()
+	tenant := core.PrincipalFrom(ctx).Within()
 	if tenant != "" && s.limits(tenant).disk == 0 {
 		return nil
 	}

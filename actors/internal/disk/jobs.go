@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -32,7 +33,7 @@ func LineSize(spec *entropy.JobSpec) int64 {
 	if spec.Array == nil {
 		return 0
 	}
-	size := len(spec.Env[entropy.EnvLine])
+	size := len(spec.Env[jobs.EnvLine])
 	for _, name := range spec.ParamNames() {
 		size += len(spec.Env[name])
 	}

@@ -5,10 +5,11 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 func TestCheckJob(t *testing.T) {
-	policy := &entropy.Policy{Tenants: map[string]entropy.TenantPolicy{"ann": {MaxDisk: 1000 * entropy.Unit}}}
+	policy := &entropy.Policy{Tenants: map[string]service.TenantPolicy{"ann": {MaxDisk: 1000 * entropy.Unit}}}
 	m := New(Config{Store: struct{ Store }{}, Policy: func() *entropy.Policy { return policy },
 		InputHashes: func(*entropy.JobSpec) []string { return nil }, Now: func() time.Time { return time.Time{} }})
 	large := entropy.JobSpec{Name: string(make([]byte, freeRecord/len(`\u0000`)))}
@@ -23,7 +24,7 @@ func TestCheckJob(t *testing.T) {
 		"a large spec before a prune": {large, 65 << 20, false},
 		"a small spec before a prune": {entropy.JobSpec{}, 65 << 20, true},
 	} {
-		count := &usage{DiskUsage: entropy.DiskUsage{Unpruned: c.unpruned}}
+		count := &usage{DiskUsage: service.DiskUsage{Unpruned: c.unpruned}}
 		m.accounts.account("ann").count, c.spec.Tenant = count, "ann"
 		if err := m.CheckJob(t.Context(), 0, &c.spec); (err == nil) != c.fits || count.total() != 0 {
 			t.Errorf("%s: %v, and %d bytes were charged", name, err, count.total())

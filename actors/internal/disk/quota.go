@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // A tenant's count is loaded from its rows on first use, and then increased before each write. A write that is
@@ -152,7 +155,7 @@ func (s *Service) chargeOwner(ctx context.Context, id entropy.JobID, w write) er
 // ChargeUpload charges a user's upload. Other callers may submit for any tenant, so their
 // uploads are charged with the job. Call done when the upload has ended, whatever the error.
 func (s Manager) ChargeUpload(ctx context.Context, hash string, size int64) (done func(), err error) {
-	tenant := entropy.PrincipalFrom(ctx).Within()
+	tenant := core.PrincipalFrom(ctx).Within()
 	done = func() {}
 	if s.limits(tenant).disk == 0 {
 		return done, nil
@@ -192,7 +195,7 @@ func (s Manager) ChargeArtifact(ctx context.Context, id entropy.JobID, attempt e
 }
 
 // ChargeOutput charges size bytes of an attempt's output.
-func (s Manager) ChargeOutput(ctx context.Context, u *entropy.LogUpload, size int) error {
+func (s Manager) ChargeOutput(ctx context.Context, u *jobs.LogUpload, size int) error {
 	var growth int64
 	return s.chargeOwner(ctx, u.JobID, write{what: "the output",
 		needs: func(*usage) int64 {
@@ -209,7 +212,7 @@ func (s *Service) outputGrowth(a entropy.AssignmentID, stream string, end int64)
 
 // ChargeAttached charges the stdout and stderr that a completion carries inline, either both or neither. If it
 // succeeds, call done after trying to store them.
-func (s Manager) ChargeAttached(ctx context.Context, c *entropy.Completion) (done func(stored bool), err error) {
+func (s Manager) ChargeAttached(ctx context.Context, c *jobs.Completion) (done func(stored bool), err error) {
 	var growth int64
 	done = func(bool) {}
 	err = s.chargeOwner(ctx, c.JobID, write{what: "the output",
@@ -259,8 +262,8 @@ func (s Manager) ReweighCheckpoints(j *entropy.Job) {
 }
 
 // Describe adds the disk use of the tenants that have a limit.
-func (s Manager) Describe(ctx context.Context, uses map[string]entropy.TenantUse) error {
-	within := entropy.PrincipalFrom(ctx).Within()
+func (s Manager) Describe(ctx context.Context, uses map[string]service.TenantUse) error {
+	within := core.PrincipalFrom(ctx).Within()
 	for tenant := range s.cfg.Policy().Tenants {
 		if within != "" && tenant != within {
 			continue

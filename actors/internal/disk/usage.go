@@ -9,7 +9,10 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/storagerows"
 )
 
@@ -18,7 +21,7 @@ const largestJobs = 20
 
 // usage is the disk usage of one tenant: the totals of its rows when it was loaded, and the writes since.
 type usage struct {
-	entropy.DiskUsage
+	service.DiskUsage
 	rows        *rows            // has the content and specs that the maps below lack
 	content     map[string]int64 // sizes by hash
 	checkpoints map[entropy.JobID]jobCheckpoints
@@ -31,7 +34,7 @@ func newUsage(r *rows) *usage {
 	t := get[totals](r, totalKey)
 	return &usage{rows: r, content: map[string]int64{}, checkpoints: map[entropy.JobID]jobCheckpoints{}, links: map[link]int{},
 		specs: map[entropy.JobID]int64{}, unused: map[string]bool{},
-		DiskUsage: entropy.DiskUsage{Inputs: t.Inputs, Artifacts: t.Artifacts, Output: t.Output, Messages: t.Messages, Records: t.Records,
+		DiskUsage: service.DiskUsage{Inputs: t.Inputs, Artifacts: t.Artifacts, Output: t.Output, Messages: t.Messages, Records: t.Records,
 			Unpruned: t.Unpruned, Changes: t.Changes}}
 }
 
@@ -174,13 +177,13 @@ func (s *Service) countCheckpoints(ctx context.Context, a *account, c *usage) er
 // countDefinitions counts the inputs of schedules and kinds.
 func (s *Service) countDefinitions(ctx context.Context, c *usage) error {
 	inputs := map[string]int64{}
-	err := s.cfg.Jobs.Journal.Documents(ctx, entropy.KindSchedule, func(d entropy.Document) error {
-		if x := d.(*entropy.Schedule); x.Tenant() == c.rows.tenant {
+	err := s.cfg.Jobs.Journal.Documents(ctx, schedules.KindSchedule, func(d core.Document) error {
+		if x := d.(*schedules.Schedule); x.Tenant() == c.rows.tenant {
 			maps.Copy(inputs, s.inputSizes(&x.Job))
 		}
 		return nil
 	})
-	err = cmp.Or(err, s.cfg.Jobs.Journal.Documents(ctx, jobs.KindActorKind, func(d entropy.Document) error {
+	err = cmp.Or(err, s.cfg.Jobs.Journal.Documents(ctx, jobs.KindActorKind, func(d core.Document) error {
 		if k := d.(*jobs.ActorKind); k.Tenant == c.rows.tenant {
 			maps.Copy(inputs, s.inputSizes(&k.Spec))
 		}
@@ -211,7 +214,7 @@ func (s *Service) withUsage(ctx context.Context, tenant string, f func(*account)
 	if s.cfg.Store == nil {
 		return errNoDisk
 	}
-	if err := entropy.ValidateID("tenant", tenant); err != nil {
+	if err := core.ValidateID("tenant", tenant); err != nil {
 		return err
 	}
 	a := s.accounts.account(tenant)
@@ -224,23 +227,23 @@ func (s *Service) withUsage(ctx context.Context, tenant string, f func(*account)
 }
 
 func callerTenant(ctx context.Context, named string) string {
-	return cmp.Or(named, entropy.PrincipalFrom(ctx).Within(), entropy.DefaultTenant)
+	return cmp.Or(named, core.PrincipalFrom(ctx).Within(), jobs.DefaultTenant)
 }
 
-// DiskUsage implements entropy.DiskService.
-func (s *Service) DiskUsage(ctx context.Context, tenant string) (u entropy.DiskUsage, err error) {
+// DiskUsage implements service.DiskService.
+func (s *Service) DiskUsage(ctx context.Context, tenant string) (u service.DiskUsage, err error) {
 	tenant = callerTenant(ctx, tenant)
 	var largest []storagerows.Row
 	err = s.withUsage(ctx, tenant, func(a *account) (err error) {
 		stored := *a.count
 		stored.Messages -= a.sending // a reservation outlasts the write, and would count it twice
 		u = stored.DiskUsage
-		u.Limit, u.Total, u.Largest = s.limits(tenant).disk, stored.total(), []entropy.JobDiskUsage{}
+		u.Limit, u.Total, u.Largest = s.limits(tenant).disk, stored.total(), []service.JobDiskUsage{}
 		largest, err = a.rows.largest(ctx, largestJobs)
 		return err
 	})
 	for _, row := range largest {
-		entry := entropy.JobDiskUsage{ID: entropy.JobID(strings.TrimPrefix(row.Key, groupKey)), Bytes: row.Rank, Finished: true}
+		entry := service.JobDiskUsage{ID: entropy.JobID(strings.TrimPrefix(row.Key, groupKey)), Bytes: row.Rank, Finished: true}
 		if j, err := s.cfg.Jobs.Find(ctx, entry.ID); err == nil && j.TenantName() == tenant {
 			entry.Name, entry.Finished = j.Spec.Name, j.State.Terminal()
 		} else if err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound { // it may be partly pruned

@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -71,7 +72,7 @@ func recoveredAt(j *entropy.Job) time.Time {
 
 // Alarms returns the alarms of one tenant, or of all if tenant is "". They omit the actors' names and errors, because
 // alarms are sent to notification targets.
-func (x *Index) Alarms(tenant string, now time.Time) (all []entropy.Alarm) {
+func (x *Index) Alarms(tenant string, now time.Time) (all []service.Alarm) {
 	numbers := make(map[group][]uint64)
 	x.mu.Lock()
 	for _, a := range x.actors {
@@ -87,7 +88,7 @@ func (x *Index) Alarms(tenant string, now time.Time) (all []entropy.Alarm) {
 	return all
 }
 
-func (g group) alarm(numbers []uint64) entropy.Alarm {
+func (g group) alarm(numbers []uint64) service.Alarm {
 	slices.Sort(numbers)
 	which := human.Count(len(numbers), "held actor")
 	selection := strings.Trim(fmt.Sprint(numbers[:min(len(numbers), maxListed)]), "[]")

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -43,7 +44,7 @@ func sharesOf(j *entropy.Job) (shares []share) {
 	if j.Lease == nil {
 		return nil
 	}
-	add := func(w entropy.WorkerID, gpus []entropy.GPUShare) {
+	add := func(w entropy.WorkerID, gpus []jobs.GPUShare) {
 		for _, gpu := range gpus {
 			h := service.GPUHolder{GPU: gpu, JobID: j.ID, Number: j.Number, Tenant: j.TenantName(), Queue: j.QueueName(),
 				Since: j.Lease.GrantedAt, RunTimeout: j.LiveSpec().RunTimeout}

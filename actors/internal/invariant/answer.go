@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 type claimKey struct {
@@ -47,8 +48,8 @@ func (k *Checker) given(c claimKey, id entropy.AssignmentID) {
 
 // Completed checks the control plane's verdict on a worker's completion. The verdict must be in the journal, and a
 // repeated completion must get the same one. Completed reports whether this completion is such a repeat.
-func (k *Checker) Completed(by entropy.WorkerID, c *entropy.Completion, verdict entropy.Verdict) (repeat bool) {
-	if verdict != entropy.VerdictAccepted && verdict != entropy.VerdictSuperseded && verdict != entropy.VerdictRefused {
+func (k *Checker) Completed(by entropy.WorkerID, c *jobs.Completion, verdict jobs.Verdict) (repeat bool) {
+	if verdict != jobs.VerdictAccepted && verdict != jobs.VerdictSuperseded && verdict != jobs.VerdictRefused {
 		return false // not final
 	}
 	first, repeat := k.verdicts[c.AssignmentID]
@@ -56,7 +57,7 @@ func (k *Checker) Completed(by entropy.WorkerID, c *entropy.Completion, verdict 
 		k.fail(oneTerminal, "%s: the completion of %s was answered %s and then %s", by, c.AssignmentID, first, verdict)
 	}
 	k.verdicts[c.AssignmentID] = verdict
-	if m := k.Assignment(c.JobID, c.AssignmentID); (m == nil || !m.Decided) && verdict != entropy.VerdictRefused {
+	if m := k.Assignment(c.JobID, c.AssignmentID); (m == nil || !m.Decided) && verdict != jobs.VerdictRefused {
 		k.fail(durability, "the completion of %s was acknowledged and is not in the journal", c.AssignmentID)
 	}
 	return repeat

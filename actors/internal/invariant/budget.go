@@ -5,16 +5,17 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // budgets recounts a job's failures and losses, and checks them against its retry limits.
-func (k *Checker) budgets(j *Job, d *entropy.JobEvent) {
+func (k *Checker) budgets(j *Job, d *jobs.JobEvent) {
 	var failed, lost int
 	for _, a := range j.Assignments {
 		switch a.counted {
-		case entropy.CountFailure:
+		case jobs.CountFailure:
 			failed++
-		case entropy.CountLoss:
+		case jobs.CountLoss:
 			lost++
 		}
 	}
@@ -23,16 +24,16 @@ func (k *Checker) budgets(j *Job, d *entropy.JobEvent) {
 	}
 	failures, losses := limits(&j.Spec.Retry)
 	holds := j.Spec.Array != nil && j.Spec.Array.MaxFailures > 0 // its last failure holds it
-	again := !holds && (d.Type == entropy.JobAttemptFailed || d.Type == entropy.JobLateFailure) || d.Type == entropy.JobAssigned && holds
+	again := !holds && (d.Type == jobs.JobAttemptFailed || d.Type == jobs.JobLateFailure) || d.Type == entropy.JobAssigned && holds
 	if failed > failures || again && failed == failures {
 		k.fail(budgets, "%s: %s with %d failures of %d", j.ID, d.Type, failed, failures)
 	}
 	// One extra attempt on another worker is allowed, to show whether the job or the first worker is at fault.
-	if lost > losses+1 || d.Type == entropy.JobRetrying && lost > losses {
+	if lost > losses+1 || d.Type == jobs.JobRetrying && lost > losses {
 		k.fail(budgets, "%s: %s with %d losses of %d", j.ID, d.Type, lost, losses)
 	}
 	switch {
-	case d.Type == entropy.JobRetrying && lost == losses:
+	case d.Type == jobs.JobRetrying && lost == losses:
 		k.conf.Reached(tally.PoisonGuard)
 	case d.Type == entropy.JobFailed && lost >= losses:
 		k.conf.Reached(tally.LossesSpent)
@@ -42,10 +43,10 @@ func (k *Checker) budgets(j *Job, d *entropy.JobEvent) {
 }
 
 // followHold applies a hold or a release. Releasing a member that was held for failures forgives them.
-func (j *Job) followHold(d *entropy.JobEvent) {
-	j.Held = d.Type == entropy.JobHeld
+func (j *Job) followHold(d *jobs.JobEvent) {
+	j.Held = d.Type == jobs.JobHeld
 	for _, a := range j.Assignments {
-		if !j.Held && (j.Fold.Stopped || j.Fold.Reason != "") && a.counted == entropy.CountFailure {
+		if !j.Held && (j.Fold.Stopped || j.Fold.Reason != "") && a.counted == jobs.CountFailure {
 			a.counted = ""
 		}
 	}
@@ -53,8 +54,8 @@ func (j *Job) followHold(d *entropy.JobEvent) {
 
 func limits(p *entropy.RetryPolicy) (failures, losses int) {
 	failures, losses = p.MaxAttempts, p.MaxLosses
-	failures = cmp.Or(failures, entropy.DefaultMaxAttempts)
-	losses = cmp.Or(losses, entropy.DefaultMaxLosses)
+	failures = cmp.Or(failures, jobs.DefaultMaxAttempts)
+	losses = cmp.Or(losses, jobs.DefaultMaxLosses)
 	if p.NoRetry {
 		failures = 1
 	}

@@ -5,6 +5,9 @@ import (
 	"encoding/json"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // Config connects a checker to one simulation run, also called a history. All fields are required.
@@ -18,7 +21,7 @@ type Config struct {
 
 	// BeforeJobEvent is called with each event of a job, before the model changes.
 	// It gets a copy, because a pointer would move every event to the heap.
-	BeforeJobEvent func(at Place, j *Job, e entropy.JobEvent)
+	BeforeJobEvent func(at Place, j *Job, e jobs.JobEvent)
 	// AfterOtherEvent is called with each event of a worker or a document, after it is replayed.
 	AfterOtherEvent func(at Place, eventType string)
 
@@ -37,19 +40,19 @@ type Checker struct {
 	open    int
 	trees   bool // some actor job has been assigned, so slots may be lent to descendants
 	workers map[entropy.WorkerID]*Worker
-	docs    map[string]entropy.Document
+	docs    map[string]core.Document
 
 	done     map[string]bool // IDs of the operations that were applied
 	answers  map[claimKey][]entropy.AssignmentID
-	verdicts map[entropy.AssignmentID]entropy.Verdict
+	verdicts map[entropy.AssignmentID]jobs.Verdict
 	runs     []*Run // runs that may still be executing
 	executed map[completionKey]entropy.AssignmentID
 }
 
 // New returns the checker of a history that has no events yet.
 func New(conf Config) *Checker {
-	return &Checker{conf: conf, jobs: map[entropy.JobID]*Job{}, workers: map[entropy.WorkerID]*Worker{}, docs: map[string]entropy.Document{},
-		done: map[string]bool{}, answers: map[claimKey][]entropy.AssignmentID{}, verdicts: map[entropy.AssignmentID]entropy.Verdict{},
+	return &Checker{conf: conf, jobs: map[entropy.JobID]*Job{}, workers: map[entropy.WorkerID]*Worker{}, docs: map[string]core.Document{},
+		done: map[string]bool{}, answers: map[claimKey][]entropy.AssignmentID{}, verdicts: map[entropy.AssignmentID]jobs.Verdict{},
 		executed: map[completionKey]entropy.AssignmentID{}}
 }
 
@@ -76,11 +79,11 @@ func (k *Checker) Event(e entropy.Event) {
 	at := Place{Seq: e.Seq, Version: e.Version, Entity: e.EntityID}
 	switch kind, _ := entropy.SplitEntity(e.EntityID); kind {
 	case entropy.KindJob:
-		if d, err := entropy.DecodeJobEvent(e); k.decoded(at, err) {
+		if d, err := jobs.DecodeJobEvent(e); k.decoded(at, err) {
 			k.JobEvent(at, &d)
 		}
-	case entropy.KindWorker:
-		if d, err := entropy.DecodeWorkerEvent(e); k.decoded(at, err) {
+	case core.KindWorker:
+		if d, err := jobs.DecodeWorkerEvent(e); k.decoded(at, err) {
 			k.WorkerEvent(at, &d)
 		}
 	default:
@@ -114,12 +117,12 @@ func (k *Checker) replayed(at Place, err error) bool {
 }
 
 // JobEvent checks a durable event of a job.
-func (k *Checker) JobEvent(at Place, e *entropy.JobEvent) {
+func (k *Checker) JobEvent(at Place, e *jobs.JobEvent) {
 	_, id := entropy.SplitEntity(at.Entity)
 	j := k.Job(entropy.JobID(id))
 	j.Version++
 	k.next(at, j.Version)
-	follows := e.Type == entropy.JobCheckpointed || e.Type == entropy.JobCheckpointRefused // a canceled job's checkpoint may follow its end
+	follows := e.Type == jobs.JobCheckpointed || e.Type == jobs.JobCheckpointRefused // a canceled job's checkpoint may follow its end
 	if j.Ended != "" && e.Type != entropy.JobEvidence && !follows {
 		k.fail(oneTerminal, "%s: %s after %s", j.ID, e.Type, j.Ended)
 	}
@@ -138,13 +141,13 @@ func (k *Checker) JobEvent(at Place, e *entropy.JobEvent) {
 		return
 	}
 	k.budgets(j, e)
-	if e.Type == entropy.JobRequeued || before == entropy.Retrying && j.Fold.State == entropy.Pending {
+	if e.Type == jobs.JobRequeued || before == entropy.Retrying && j.Fold.State == entropy.Pending {
 		k.retries(j)
 	}
 }
 
 // WorkerEvent checks a durable event of a worker.
-func (k *Checker) WorkerEvent(at Place, e *entropy.WorkerEvent) {
+func (k *Checker) WorkerEvent(at Place, e *jobs.WorkerEvent) {
 	_, id := entropy.SplitEntity(at.Entity)
 	m := k.Worker(entropy.WorkerID(id))
 	m.version++
@@ -153,7 +156,7 @@ func (k *Checker) WorkerEvent(at Place, e *entropy.WorkerEvent) {
 		return
 	}
 	k.conf.AfterOtherEvent(at, e.Type)
-	if e.Type == entropy.WorkerRegistered {
+	if e.Type == jobs.WorkerRegistered {
 		if e.Attrs.Incarnation <= m.Incarnation {
 			k.fail(incarnationRises, "%s: incarnation %d after %d", at.Entity, e.Attrs.Incarnation, m.Incarnation)
 		}
@@ -164,7 +167,7 @@ func (k *Checker) WorkerEvent(at Place, e *entropy.WorkerEvent) {
 func (k *Checker) documentEvent(at Place, e entropy.Event) {
 	d := k.docs[at.Entity]
 	if d == nil {
-		if d = entropy.NewDocument(at.Entity); d == nil {
+		if d = service.NewDocument(at.Entity); d == nil {
 			k.fail(contiguity, "event %d is of the unknown entity %s", at.Seq, at.Entity)
 			return
 		}
@@ -188,7 +191,7 @@ func (k *Checker) Record(entity string, record, spec []byte) {
 	case entropy.KindJob:
 		fold := k.Job(entropy.JobID(id)).Fold
 		want, wantSpec = must(fold.EncodeRecord()), must(fold.EncodeSpec())
-	case entropy.KindWorker:
+	case core.KindWorker:
 		want = must(k.Worker(entropy.WorkerID(id)).Fold.EncodeRecord())
 	default:
 		want = must(json.Marshal(k.docs[entity]))
@@ -209,14 +212,14 @@ func (k *Checker) Final(events uint64, stored func(entity string) (record, spec 
 		if !j.Submitted {
 			continue
 		}
-		switch record, spec, ok := stored(entropy.Entity(entropy.KindJob, string(j.ID))); {
+		switch record, spec, ok := stored(core.Entity(entropy.KindJob, string(j.ID))); {
 		case !ok:
 			k.fail(durability, "%s is gone", j.ID)
 		case record != nil:
 			if want := must(j.Fold.EncodeRecord()); !bytes.Equal(want, record) {
 				k.fail(determinism, "%s: the record %s replays as %s", j.ID, record, want)
 			}
-			if again := must(must(entropy.DecodeJob(record, spec)).EncodeRecord()); !bytes.Equal(again, record) {
+			if again := must(must(jobs.DecodeJob(record, spec)).EncodeRecord()); !bytes.Equal(again, record) {
 				k.fail(determinism, "%s: the record %s reads back as %s", j.ID, record, again)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // history is a checker with one worker, w1, and one submitted job, j1.
@@ -23,7 +24,7 @@ func newHistory(t *testing.T) *history {
 		},
 		Failed:          func() bool { return h.broken != "" },
 		Reached:         func(string) {},
-		BeforeJobEvent:  func(Place, *Job, entropy.JobEvent) {},
+		BeforeJobEvent:  func(Place, *Job, jobs.JobEvent) {},
 		AfterOtherEvent: func(Place, string) {},
 		Labels:          func(entropy.WorkerID) (map[string]string, bool) { return h.labels, true },
 		RetryLimit:      func() int { return 0 },
@@ -36,11 +37,11 @@ func newHistory(t *testing.T) *history {
 
 func (h *history) register(incarnation uint64) {
 	h.WorkerEvent(Place{Seq: h.seq + 1, Version: h.Worker("w1").version + 1, Entity: "worker:w1"},
-		&entropy.WorkerEvent{Type: entropy.WorkerRegistered, Attrs: entropy.WorkerAttrs{Incarnation: incarnation, Registration: &entropy.Registration{Slots: 1}}})
+		&jobs.WorkerEvent{Type: jobs.WorkerRegistered, Attrs: jobs.WorkerAttrs{Incarnation: incarnation, Registration: &jobs.Registration{Slots: 1}}})
 }
 
 func (h *history) event(eventType string, a entropy.JobAttrs) {
-	h.JobEvent(Place{Seq: h.seq + 1, Version: h.Job("j1").Version + 1, Entity: "job:j1"}, &entropy.JobEvent{Type: eventType, Attrs: a})
+	h.JobEvent(Place{Seq: h.seq + 1, Version: h.Job("j1").Version + 1, Entity: "job:j1"}, &jobs.JobEvent{Type: eventType, Attrs: a})
 }
 
 func (h *history) assign() {
@@ -48,12 +49,12 @@ func (h *history) assign() {
 }
 
 func (h *history) ack(by entropy.WorkerID) {
-	h.event(entropy.JobStarted, entropy.JobAttrs{AssignmentID: "a1", WorkerID: by})
+	h.event(jobs.JobStarted, entropy.JobAttrs{AssignmentID: "a1", WorkerID: by})
 }
 
 // The bugs that the simulator and the harness inject exercise most checks. This test covers the remaining faults.
 func TestPlantedFaults(t *testing.T) {
-	result := &entropy.Completion{JobID: "j1", AssignmentID: "a1"}
+	result := &jobs.Completion{JobID: "j1", AssignmentID: "a1"}
 	for _, c := range []struct {
 		name, want string
 		plant      func(h *history)
@@ -62,10 +63,10 @@ func TestPlantedFaults(t *testing.T) {
 		{"event does not replay", determinism, func(h *history) { h.register(1) }},
 		{"worker lacks a label", capacity, func(h *history) { h.labels = nil; h.assign() }},
 		{"ACK by another worker", fencing, func(h *history) { h.assign(); h.ack("w2") }},
-		{"verdict without an event", durability, func(h *history) { h.assign(); h.Completed("w1", result, entropy.VerdictAccepted) }},
+		{"verdict without an event", durability, func(h *history) { h.assign(); h.Completed("w1", result, jobs.VerdictAccepted) }},
 		{"verdict changes", oneTerminal, func(h *history) {
-			h.Completed("w1", result, entropy.VerdictRefused)
-			h.Completed("w1", result, entropy.VerdictAccepted)
+			h.Completed("w1", result, jobs.VerdictRefused)
+			h.Completed("w1", result, jobs.VerdictAccepted)
 		}},
 		{"worker's record differs", determinism, func(h *history) { h.Record("worker:w1", []byte("{}"), nil) }},
 		{"unknown entity", contiguity, func(h *history) { h.Event(entropy.Event{Seq: h.seq + 1, Version: 1, EntityID: "nothing:x"}) }},

@@ -3,6 +3,7 @@ package invariant
 import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/actorslots"
 )
 
@@ -13,7 +14,7 @@ func (k *Checker) granted(j *Job, a *entropy.JobAttrs) {
 	j.Live.Granted, k.Worker(a.WorkerID).granted = true, true
 	s := &j.Spec
 	if a.Attempt > 1 || s.Retry.NoRetry || s.Retry.MaxLosses == 1 || s.ConcurrencyKey != "" || s.NotAfter != nil || s.Nodes != nil ||
-		s.Disconnect.Worker == entropy.DisconnectStop || s.Disconnect.LateResult == entropy.LateDiscard || len(a.GPUs) > 0 || j.InTree() {
+		s.Disconnect.Worker == jobs.DisconnectStop || s.Disconnect.LateResult == jobs.LateDiscard || len(a.GPUs) > 0 || j.InTree() {
 		k.fail(startAfterDurable, "%s must wait for its ACK, and is granted as %s", j.ID, a.AssignmentID)
 	}
 }
@@ -21,7 +22,7 @@ func (k *Checker) granted(j *Job, a *entropy.JobAttrs) {
 // returned records that a worker gave back a job without starting it, which does not count as an attempt. That is
 // allowed for a grant (an assignment that may start without an ACK), and for the first assignment of a job that was put
 // on hold.
-func (k *Checker) returned(j *Job, d *entropy.JobEvent) {
+func (k *Checker) returned(j *Job, d *jobs.JobEvent) {
 	m := j.assignment(d.Attrs.AssignmentID)
 	if m == nil || !m.Granted && j.Fold.Attempt != 1 || m.starts > 0 || m != j.Assignments[len(j.Assignments)-1] {
 		k.fail(startAfterDurable, "%s: %s counts as returned, and has started or is not its newest grant", j.ID, d.Attrs.AssignmentID)
@@ -79,7 +80,7 @@ func (k *Checker) Planned() (runs []*Run) {
 
 // runsFit checks that the jobs actually running on a worker fit its slots and resources. It is used for workers that
 // queue jobs locally (grants), because those hold more leases than they can run at once.
-func (k *Checker) runsFit(w *entropy.Worker) {
+func (k *Checker) runsFit(w *jobs.Worker) {
 	slots, named, used := 0, wakes{}, entropy.Resources{}
 	for _, r := range k.Planned() {
 		if r.Worker == w.ID {

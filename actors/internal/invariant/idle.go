@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/actorslots"
 )
 
@@ -29,7 +30,7 @@ func (k *Checker) Busy(now time.Time, limit time.Duration, ready func(entropy.Wo
 }
 
 // freeSlots returns how many of a worker's ordinary slots and actor slots could take a job.
-func (k *Checker) freeSlots(w *entropy.Worker) (ordinary, forActors int) {
+func (k *Checker) freeSlots(w *jobs.Worker) (ordinary, forActors int) {
 	if w.Draining || w.Quarantined || w.Unfit != "" {
 		return 0, 0
 	}
@@ -48,7 +49,7 @@ func (k *Checker) freeSlots(w *entropy.Worker) (ordinary, forActors int) {
 
 // needsOnlyASlot reports whether a job is pending, and has no reason to wait if w has a free slot. It does not know the
 // limits of a policy.
-func needsOnlyASlot(j *entropy.Job, w *entropy.Worker) bool {
+func needsOnlyASlot(j *entropy.Job, w *jobs.Worker) bool {
 	s := &j.Spec
 	switch {
 	case j.State != entropy.Pending, j.Held, j.Blocked, j.Excludes(w.ID), slices.Contains(j.FailedOn(), w.ID):

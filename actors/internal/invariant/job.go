@@ -12,14 +12,14 @@ import (
 
 // authorized checks that an event's principal was allowed to cause it. A worker reports on its own assignments,
 // a client manages jobs, and the control plane causes all other events.
-func (k *Checker) authorized(j *Job, by string, e *entropy.JobEvent) {
+func (k *Checker) authorized(j *Job, by string, e *jobs.JobEvent) {
 	a := &e.Attrs
-	if j.Spec.Nodes != nil && e.Type != entropy.JobEvidence && e.Type != entropy.JobMemberEnded && a.AssignmentID != "" {
+	if j.Spec.Nodes != nil && e.Type != entropy.JobEvidence && e.Type != jobs.JobMemberEnded && a.AssignmentID != "" {
 		k.authorizedCrew(j, by, e)
 		return
 	}
-	workers := e.Type == entropy.JobStarted || e.Type == entropy.JobReattached || a.Outcome != "" || a.Cause == entropy.CauseReturned ||
-		e.Type == entropy.JobReleased && (a.Cause == entropy.CauseRefused || a.Cause == entropy.CauseTransient)
+	workers := e.Type == jobs.JobStarted || e.Type == jobs.JobReattached || a.Outcome != "" || a.Cause == entropy.CauseReturned ||
+		e.Type == entropy.JobReleased && (a.Cause == jobs.CauseRefused || a.Cause == jobs.CauseTransient)
 	if workers {
 		if m := j.assignment(a.AssignmentID); m == nil || string(m.Worker) != by {
 			k.fail(authority, "%s: %s of %s was caused by %s", j.ID, e.Type, a.AssignmentID, by)
@@ -27,15 +27,15 @@ func (k *Checker) authorized(j *Job, by string, e *entropy.JobEvent) {
 		return
 	}
 	switch e.Type {
-	case entropy.JobSubmitted, entropy.JobCancelRequested, entropy.JobHeld, entropy.JobUnheld, entropy.JobReprioritized, jobs.JobEdited:
-		if forFailures := e.Type == entropy.JobHeld && (a.Reason != "" || a.Cause != ""); by != ByClient && !forFailures {
+	case entropy.JobSubmitted, jobs.JobCancelRequested, jobs.JobHeld, jobs.JobUnheld, jobs.JobReprioritized, jobs.JobEdited:
+		if forFailures := e.Type == jobs.JobHeld && (a.Reason != "" || a.Cause != ""); by != ByClient && !forFailures {
 			k.fail(authority, "%s: %s was caused by %s", j.ID, e.Type, by)
 		}
 	}
 }
 
 // once checks that an operation is carried out only once.
-func (k *Checker) once(j *Job, e *entropy.JobEvent) {
+func (k *Checker) once(j *Job, e *jobs.JobEvent) {
 	if op := e.Attrs.Operation; op != "" {
 		if k.done[op] {
 			k.fail(operations, "%s: %s is done again by the repeat of operation %s", j.ID, e.Type, op)
@@ -45,12 +45,12 @@ func (k *Checker) once(j *Job, e *entropy.JobEvent) {
 }
 
 // follow checks an event against the checker's independent model, and applies it there.
-func (k *Checker) follow(j *Job, d *entropy.JobEvent) {
+func (k *Checker) follow(j *Job, d *jobs.JobEvent) {
 	a := &d.Attrs
 	if a.Cause == entropy.CauseReturned {
 		k.returned(j, d)
 	}
-	if (d.Type == entropy.JobCancelRequested || d.Type == entropy.JobHeld) && j.Fold.Granted() {
+	if (d.Type == jobs.JobCancelRequested || d.Type == jobs.JobHeld) && j.Fold.Granted() {
 		k.conf.Reached(tally.GrantWithdrawn)
 	}
 	if a.Reason == jobs.ReasonUnstarted && a.Outcome != "" {
@@ -65,40 +65,40 @@ func (k *Checker) follow(j *Job, d *entropy.JobEvent) {
 		if a.State == entropy.Pending {
 			k.dependenciesMet(j, d.Type)
 		}
-	case entropy.JobEligible, entropy.JobUnblocked:
+	case jobs.JobEligible, jobs.JobUnblocked:
 		k.dependenciesMet(j, d.Type)
 	case entropy.JobAssigned:
 		k.assigned(j, a)
-	case entropy.JobStarted:
+	case jobs.JobStarted:
 		k.acked(j, a)
 	case entropy.JobReleased:
 		if j.Live == nil || j.Live.ID != a.AssignmentID || j.Live.Acked {
 			k.fail(leaseExclusivity, "%s: %s was released and is not the live assignment without ACK", j.ID, a.AssignmentID)
 		}
 		j.Live = nil
-	case entropy.JobMemberEnded:
+	case jobs.JobMemberEnded:
 		k.memberEnded(j, a)
-	case entropy.JobLost, entropy.JobAttemptFailed, entropy.JobPreempted, entropy.JobSnoozed:
+	case entropy.JobLost, jobs.JobAttemptFailed, jobs.JobPreempted, jobs.JobSnoozed:
 		k.ended(j, d)
-	case entropy.JobReattached:
+	case jobs.JobReattached:
 		if m := k.mayReturn(j, a.AssignmentID, "reattached"); m != nil {
 			m.counted, m.reattached, m.Acked, j.Live = "", true, true, m
 			k.keyed(j, "given back")
 		}
-	case entropy.JobCancelRequested:
+	case jobs.JobCancelRequested:
 		j.CancelAsked = true
-	case entropy.JobHeld, entropy.JobUnheld:
+	case jobs.JobHeld, jobs.JobUnheld:
 		j.followHold(d)
 	case jobs.JobEdited:
 		patch.Apply(&j.Spec, a.Spec, a.Clear)
-	case entropy.JobLateFailure:
+	case jobs.JobLateFailure:
 		if m := k.mayReturn(j, a.AssignmentID, foundFailed); m != nil {
 			k.complete(j, a)
 			m.counted = a.Counted
 		}
 	case entropy.JobRefunded:
 		for _, m := range j.Assignments {
-			if m.counted == entropy.CountLoss && (a.AssignmentID == "" || a.AssignmentID == m.ID) {
+			if m.counted == jobs.CountLoss && (a.AssignmentID == "" || a.AssignmentID == m.ID) {
 				m.counted = ""
 			}
 		}
@@ -114,7 +114,7 @@ func (k *Checker) follow(j *Job, d *entropy.JobEvent) {
 // dependenciesMet checks that a job's dependencies have ended with the required outcomes.
 func (k *Checker) dependenciesMet(j *Job, what string) {
 	for _, d := range j.Spec.After {
-		if up := k.Job(d.Job); up.Ended == "" || d.On != entropy.OnEnd && d.NeedsSuccess() != (up.Ended == entropy.JobSucceeded) {
+		if up := k.Job(d.Job); up.Ended == "" || d.On != jobs.OnEnd && d.NeedsSuccess() != (up.Ended == entropy.JobSucceeded) {
 			k.fail(dependenciesKept, "%s: %s while it waits for %s (%q)", j.ID, what, d.Job, up.Ended)
 		}
 	}
@@ -175,7 +175,7 @@ func (k *Checker) fitsAmong(of *Assignment, counts func(*Job) bool) {
 			used[name] += n
 		}
 		for _, g := range m.gpus {
-			if gpus[g.Index] += g.Amount; gpus[g.Index] > entropy.Unit || g.Index >= int(w.Resources[entropy.ResourceGPU]/entropy.Unit) {
+			if gpus[g.Index] += g.Amount; gpus[g.Index] > entropy.Unit || g.Index >= int(w.Resources[jobs.ResourceGPU]/entropy.Unit) {
 				k.fail(capacity, "%s of GPU %d of %s are leased", gpus[g.Index], g.Index, w.ID)
 			}
 		}
@@ -226,7 +226,7 @@ func (k *Checker) acked(j *Job, a *entropy.JobAttrs) {
 }
 
 // ended records the end of an attempt that does not end the job.
-func (k *Checker) ended(j *Job, d *entropy.JobEvent) {
+func (k *Checker) ended(j *Job, d *jobs.JobEvent) {
 	a := &d.Attrs
 	if m := j.Live; d.Type == entropy.JobLost && m != nil && m.ID == a.AssignmentID && m.Granted && !m.Acked {
 		k.lostGrant(j, a)
@@ -237,7 +237,7 @@ func (k *Checker) ended(j *Job, d *entropy.JobEvent) {
 		return
 	}
 	k.concludes(j, a)
-	if (d.Type == entropy.JobPreempted || d.Type == entropy.JobSnoozed) && a.Counted != "" || a.Cause == entropy.CauseContract && a.Counted != "" {
+	if (d.Type == jobs.JobPreempted || d.Type == jobs.JobSnoozed) && a.Counted != "" || a.Cause == jobs.CauseContract && a.Counted != "" {
 		k.fail(budgets, "%s: %s (%s) spends the budget of its %s", j.ID, d.Type, a.Cause, a.Counted)
 	}
 	j.Live.counted = a.Counted
@@ -302,7 +302,7 @@ func (k *Checker) evidence(j *Job, a *entropy.JobAttrs) {
 	m.Decided = true
 }
 
-func (k *Checker) terminal(j *Job, d *entropy.JobEvent) {
+func (k *Checker) terminal(j *Job, d *jobs.JobEvent) {
 	a := &d.Attrs
 	j.Ended = d.Type
 	k.open--
@@ -324,7 +324,7 @@ func (k *Checker) terminal(j *Job, d *entropy.JobEvent) {
 			k.complete(j, a)
 			m.counted = a.Counted
 		}
-		if j.Spec.Disconnect.LateResult == entropy.LateDiscard {
+		if j.Spec.Disconnect.LateResult == jobs.LateDiscard {
 			k.fail(contractKept, "%s discards late results and ended by one", j.ID)
 		}
 	}

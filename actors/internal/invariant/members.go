@@ -5,6 +5,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // membersAssigned checks that all members that a job needs are assigned in one event, and to distinct hosts unless the
@@ -39,9 +40,9 @@ func (k *Checker) membersAssigned(j *Job, a *entropy.JobAttrs) {
 
 // authorizedCrew checks the principal of a multi-node job's event. The last report about any member can end the
 // job, so the principal may be any member's worker or the control plane.
-func (k *Checker) authorizedCrew(j *Job, by string, e *entropy.JobEvent) {
+func (k *Checker) authorizedCrew(j *Job, by string, e *jobs.JobEvent) {
 	m := j.assignment(e.Attrs.AssignmentID)
-	workers := e.Type == entropy.JobStarted || e.Type == entropy.JobReleased && (e.Attrs.Cause == entropy.CauseRefused || e.Attrs.Cause == entropy.CauseTransient)
+	workers := e.Type == jobs.JobStarted || e.Type == entropy.JobReleased && (e.Attrs.Cause == jobs.CauseRefused || e.Attrs.Cause == jobs.CauseTransient)
 	if by == ByControl && !workers || m != nil && slices.ContainsFunc(m.Lead().Crew(), func(o *Assignment) bool { return string(o.Worker) == by }) {
 		return
 	}
@@ -90,7 +91,7 @@ func (k *Checker) allMembersEnded(j *Job, a *entropy.JobAttrs) {
 			k.fail(membersTogether, "%s: its attempt %s ends and %s has not ended on %s", j.ID, j.Live.ID, m.ID, m.Worker)
 		}
 	}
-	if a.Counted == entropy.CountLoss && a.Outcome == "" && !slices.ContainsFunc(j.Live.Crew(), func(m *Assignment) bool { return m.lost }) {
+	if a.Counted == jobs.CountLoss && a.Outcome == "" && !slices.ContainsFunc(j.Live.Crew(), func(m *Assignment) bool { return m.lost }) {
 		k.fail(budgets, "%s: a loss is counted and no member of %s was lost", j.ID, j.Live.ID)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Job is the checker's model of a job. Callers may read it, but not modify it.
@@ -42,7 +44,7 @@ type Assignment struct {
 	counted    string // the retry budget that it was counted against
 	starts     int
 	resources  entropy.Resources
-	gpus       []entropy.GPUShare
+	gpus       []jobs.GPUShare
 
 	others   []*Assignment // the other members; set only on the first
 	first    *Assignment   // the first member; set only on the others
@@ -53,7 +55,7 @@ type Assignment struct {
 // Worker is the checker's model of a worker.
 type Worker struct {
 	Incarnation uint64
-	Fold        *entropy.Worker // the journal's events, replayed by the real Apply
+	Fold        *jobs.Worker // the journal's events, replayed by the real Apply
 
 	version   uint64
 	idleSince time.Time // since when it has had a free slot beside a pending job; see Checker.Busy
@@ -82,14 +84,14 @@ func (k *Checker) Open() int { return k.open }
 func (k *Checker) Worker(id entropy.WorkerID) *Worker {
 	m := k.workers[id]
 	if m == nil {
-		m = &Worker{Fold: &entropy.Worker{ID: id}}
+		m = &Worker{Fold: &jobs.Worker{ID: id}}
 		k.workers[id] = m
 	}
 	return m
 }
 
 // Document returns the replayed state of a document, or nil.
-func (k *Checker) Document(entity string) entropy.Document { return k.docs[entity] }
+func (k *Checker) Document(entity string) core.Document { return k.docs[entity] }
 
 // Assignment returns the model of an assignment, or nil if the journal has none.
 func (k *Checker) Assignment(job entropy.JobID, id entropy.AssignmentID) *Assignment {

@@ -5,11 +5,12 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Run is one execution of an assignment on a worker.
 type Run struct {
-	Assignment *entropy.Assignment
+	Assignment *jobs.Assignment
 	Worker     entropy.WorkerID
 	Over       func() bool // reports whether it has ended
 	Suspended  func() bool // reports whether its host is suspended
@@ -79,7 +80,7 @@ func (k *Checker) Resumed(w entropy.WorkerID) {
 // `stop`, or with a job that has the same concurrency key.
 func (k *Checker) alone(r *Run) {
 	a := r.Assignment
-	stops, key := a.Spec.Disconnect.Worker == entropy.DisconnectStop, a.Spec.ConcurrencyKey
+	stops, key := a.Spec.Disconnect.Worker == jobs.DisconnectStop, a.Spec.ConcurrencyKey
 	if !stops && key == "" {
 		return
 	}
@@ -105,19 +106,19 @@ func (k *Checker) Executing(id entropy.AssignmentID) bool {
 }
 
 // Spooled notes the result that a run put into its worker's spool.
-func (k *Checker) Spooled(c *entropy.Completion) {
+func (k *Checker) Spooled(c *jobs.Completion) {
 	k.executed[completionKey{c.SpoolID, c.CompletionSeq}] = c.AssignmentID
 }
 
 // Reported checks that a worker reports a result only after it is on disk.
-func (k *Checker) Reported(c *entropy.Completion, durable bool) {
+func (k *Checker) Reported(c *jobs.Completion, durable bool) {
 	if !durable {
 		k.fail(spoolFirst, "the result of %s was reported before it was on disk", c.AssignmentID)
 	}
 }
 
 // Forgotten checks that a worker deletes a result only after the journal has a verdict on it.
-func (k *Checker) Forgotten(c *entropy.Completion) {
+func (k *Checker) Forgotten(c *jobs.Completion) {
 	if m := k.Assignment(c.JobID, c.AssignmentID); m == nil || !m.Decided {
 		k.fail(spoolKept, "the spool entry of %s was deleted and nothing in the journal decides it", c.AssignmentID)
 	}

@@ -7,23 +7,25 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // Array returns the array with the given ID, or nil if there is none.
-func (dir *Directory) Array(ctx context.Context, id entropy.JobID) (*entropy.Array, error) {
-	d, err := dir.Journal.Document(ctx, entropy.Entity(entropy.KindArray, string(id)))
+func (dir *Directory) Array(ctx context.Context, id entropy.JobID) (*jobs.Array, error) {
+	d, err := dir.Journal.Document(ctx, core.Entity(jobs.KindArray, string(id)))
 	switch {
 	case entropy.ErrorCode(err) == entropy.CodeNotFound:
 		return nil, nil
 	case err != nil:
 		return nil, err
 	}
-	return d.(*entropy.Array), nil
+	return d.(*jobs.Array), nil
 }
 
 // Tally returns an array and the states of its members; nil if there is no array with this ID.
-func (dir *Directory) Tally(ctx context.Context, id entropy.JobID) (a *entropy.Array, t entropy.ArrayTally, err error) {
+func (dir *Directory) Tally(ctx context.Context, id entropy.JobID) (a *jobs.Array, t jobs.ArrayTally, err error) {
 	if a, err = dir.Array(ctx, id); err != nil || a == nil {
 		return nil, t, err
 	}
@@ -32,13 +34,13 @@ func (dir *Directory) Tally(ctx context.Context, id entropy.JobID) (a *entropy.A
 	}
 	if t.AddRest(a); lacksMembers(a, &t) { // it may have been pruned between the two reads
 		if still, err := dir.Array(ctx, id); err != nil || still == nil {
-			return nil, entropy.ArrayTally{}, err
+			return nil, jobs.ArrayTally{}, err
 		}
 	}
 	return a, t, nil
 }
 
-func lacksMembers(a *entropy.Array, t *entropy.ArrayTally) bool {
+func lacksMembers(a *jobs.Array, t *jobs.ArrayTally) bool {
 	n := int64(0)
 	for _, members := range t.States {
 		n += members
@@ -61,7 +63,7 @@ func (dir *Directory) CheckWhole(ctx context.Context, id entropy.JobID) error {
 func (dir *Directory) UnmadeMember(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
 	dot := strings.LastIndexByte(string(id), '.')
 	index, _ := strconv.Atoi(string(id[dot+1:])) // a non-numeric suffix fails the comparison below
-	if dot < 0 || index < entropy.ArrayPiece || entropy.MemberID(id[:dot], index) != id {
+	if dot < 0 || index < jobs.ArrayPiece || entropy.MemberID(id[:dot], index) != id {
 		return nil, nil
 	}
 	a, err := dir.Array(ctx, id[:dot])

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // Callers caches the actors that hold a lease, because each request with a job token needs its job. It trails the journal
@@ -24,7 +25,7 @@ func (c *Callers) JobChanged(j *entropy.Job) {
 
 // find returns a copy of a job if its current attempt is the caller, and otherwise nil. The receiver may be nil.
 func (c *Callers) find(ctx context.Context, id entropy.JobID) *entropy.Job {
-	if who := entropy.PrincipalFrom(ctx); c != nil && who.Role == entropy.RoleJob && who.Name == string(id) {
+	if who := core.PrincipalFrom(ctx); c != nil && who.Role == core.RoleJob && who.Name == string(id) {
 		if v, ok := c.jobs.Load(id); ok && v.(*entropy.Job).Holds(entropy.AssignmentID(who.Token)) {
 			return v.(*entropy.Job).Clone()
 		}

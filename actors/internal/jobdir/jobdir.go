@@ -11,16 +11,18 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Journal is the subset of the journal that a [Directory] reads.
 type Journal interface {
 	Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error)
 	Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error)
-	Document(ctx context.Context, entity string) (entropy.Document, error)
-	Documents(ctx context.Context, kind string, f func(entropy.Document) error) error
+	Document(ctx context.Context, entity string) (core.Document, error)
+	Documents(ctx context.Context, kind string, f func(core.Document) error) error
 	States(ctx context.Context, ids []entropy.JobID) (map[entropy.JobID]entropy.State, error)
-	Members(ctx context.Context, array entropy.JobID) (entropy.ArrayTally, error)
+	Members(ctx context.Context, array entropy.JobID) (jobs.ArrayTally, error)
 }
 
 // Directory reads jobs from the journal and reaches their actors. It is safe for concurrent use.
@@ -34,7 +36,7 @@ type Directory struct {
 
 // Find returns a job, or a synthetic job that represents an array or a member that has not been created yet.
 func (dir *Directory) Find(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
-	if err := entropy.ValidateID("job id", string(id)); err != nil {
+	if err := core.ValidateID("job id", string(id)); err != nil {
 		return nil, err
 	}
 	if j := dir.Callers.find(ctx, id); j != nil {
@@ -68,15 +70,15 @@ func (dir *Directory) FindJob(ctx context.Context, id entropy.JobID) (*entropy.J
 }
 
 // Standings returns the states of jobs and arrays. Those that do not exist are absent.
-func (dir *Directory) Standings(ctx context.Context, ids []entropy.JobID) (map[entropy.JobID]entropy.Standing, error) {
+func (dir *Directory) Standings(ctx context.Context, ids []entropy.JobID) (map[entropy.JobID]jobs.Standing, error) {
 	states, err := dir.Journal.States(ctx, ids)
 	if err != nil {
 		return nil, err
 	}
-	at := make(map[entropy.JobID]entropy.Standing, len(ids))
+	at := make(map[entropy.JobID]jobs.Standing, len(ids))
 	for _, id := range ids {
 		if state, ok := states[id]; ok {
-			at[id] = entropy.Standing{State: state}
+			at[id] = jobs.Standing{State: state}
 			continue
 		}
 		_, t, err := dir.Tally(ctx, id)
@@ -84,7 +86,7 @@ func (dir *Directory) Standings(ctx context.Context, ids []entropy.JobID) (map[e
 			return nil, err
 		}
 		if len(t.States) > 0 {
-			at[id] = entropy.Standing{State: t.State(), Bad: t.Bad, As: t.BadState}
+			at[id] = jobs.Standing{State: t.State(), Bad: t.Bad, As: t.BadState}
 		}
 	}
 	return at, nil
@@ -107,13 +109,13 @@ func Await(ctx context.Context, q es.Question) (*job.Outcome, error) {
 // MayAccept returns nil if the calling worker's artifacts and logs for an assignment are still worth storing; see
 // [entropy.Job.MayAccept].
 func (dir *Directory) MayAccept(ctx context.Context, id entropy.JobID, a entropy.AssignmentID) error {
-	if err := entropy.ValidateID("job id", string(id)); err != nil {
+	if err := core.ValidateID("job id", string(id)); err != nil {
 		return err
 	}
-	if err := entropy.ValidateID("assignment id", string(a)); err != nil {
+	if err := core.ValidateID("assignment id", string(a)); err != nil {
 		return err
 	}
-	w := entropy.WorkerID(entropy.PrincipalFrom(ctx).Name)
+	w := entropy.WorkerID(core.PrincipalFrom(ctx).Name)
 	_, err := dir.Ask(ctx, string(id), &job.MayAccept{AssignmentID: a, WorkerID: w}).Await(ctx)
 	return err
 }

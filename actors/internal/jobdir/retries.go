@@ -6,12 +6,13 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/pages"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 )
 
 // A retry of an array is a new array, and a retry of a member is a new job. Both carry
-// entropy.LabelRetryOf, by which the original array finds them.
+// jobs.LabelRetryOf, by which the original array finds them.
 
 // RetriesOf returns all jobs that retry members of the given array. If that array is itself a retry, it returns those
 // of the original array.
@@ -84,7 +85,7 @@ func (dir *Directory) AddRetries(ctx context.Context, whole *entropy.Job) error 
 		return err
 	}
 	slices.SortStableFunc(members, func(x, y Member) int { return x.Current.CreatedAt.Compare(y.Current.CreatedAt) })
-	r := &entropy.ArrayRetries{States: maps.Clone(whole.Array.States), Held: whole.Array.Held}
+	r := &jobs.ArrayRetries{States: maps.Clone(whole.Array.States), Held: whole.Array.Held}
 	for _, m := range members {
 		r.States[m.Original.State]--
 		r.States[m.Current.State]++
@@ -98,7 +99,7 @@ func (dir *Directory) AddRetries(ctx context.Context, whole *entropy.Job) error 
 		}
 	}
 	maps.DeleteFunc(r.States, func(_ entropy.State, n int64) bool { return n == 0 })
-	r.State = (&entropy.ArrayTally{States: r.States}).State()
+	r.State = (&jobs.ArrayTally{States: r.States}).State()
 	whole.Array.Retries = r
 	return nil
 }
@@ -124,21 +125,21 @@ func (dir *Directory) FollowDependencies(ctx context.Context, sub *entropy.Submi
 		instead, ok := known[d.Job]
 		if !ok {
 			var err error
-			if instead, err = dir.standIns(ctx, d.Job, d.On == entropy.OnEnd); err != nil {
+			if instead, err = dir.standIns(ctx, d.Job, d.On == jobs.OnEnd); err != nil {
 				return err
 			}
-			if d.On != entropy.OnEnd {
+			if d.On != jobs.OnEnd {
 				known[d.Job] = instead
 			}
 		}
 		if len(instead) == 0 {
 			continue
 		}
-		if n := len(spec.After) + len(instead); n > entropy.MaxAfter {
+		if n := len(spec.After) + len(instead); n > jobs.MaxAfter {
 			return entropy.Errorf(entropy.CodeTooLarge, "following the retries of array %s takes %d dependencies, at most %d are allowed; "+
-				"submit the job after the array and its retries have ended", d.Job, n, entropy.MaxAfter)
+				"submit the job after the array and its retries have ended", d.Job, n, jobs.MaxAfter)
 		}
-		spec.After[i].On = entropy.OnEnd
+		spec.After[i].On = jobs.OnEnd
 		for _, x := range instead {
 			if x.On, x.RetryOf = d.On, d.Job; !slices.Contains(spec.After, x) {
 				spec.After = append(spec.After, x)

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/actorid"
 	"github.com/entropy-fabric/entropy/internal/rights"
@@ -27,7 +28,7 @@ func (a address) validate() error {
 	if a.Name == "" || len(a.Name) > maxName || !utf8.ValidString(a.Name) {
 		return entropy.Errorf(entropy.CodeInvalid, "the name of an actor must be UTF-8 text of 1 to %d bytes", maxName)
 	}
-	return entropy.ValidateID("kind", a.Kind)
+	return core.ValidateID("kind", a.Kind)
 }
 
 func (a address) stem() string { return actorid.Stem(a.tenant, a.ActorName) }
@@ -69,17 +70,17 @@ func (m Manager) Ensure(ctx context.Context, from *entropy.Job, tenant string, t
 
 // resolve returns the sending job, if any, and the recipient's address. It makes the checks that do not need the kind.
 func (s *Service) resolve(ctx context.Context, from *entropy.Job, tenant string, to jobs.ActorName) (_ *entropy.Job, a address, err error) {
-	who := entropy.PrincipalFrom(ctx)
-	if from == nil && who.Role == entropy.RoleJob {
+	who := core.PrincipalFrom(ctx)
+	if from == nil && who.Role == core.RoleJob {
 		if from, err = s.cfg.Jobs.FindJob(ctx, entropy.JobID(who.Name)); err != nil {
 			return nil, a, err
 		}
 	}
 	if from != nil {
-		who = entropy.Principal{Role: entropy.RoleJob, Name: string(from.ID), Tenant: from.TenantName()}
+		who = core.Principal{Role: core.RoleJob, Name: string(from.ID), Tenant: from.TenantName()}
 	}
-	a = address{cmp.Or(tenant, who.Within(), entropy.DefaultTenant), to}
-	err = cmp.Or(a.validate(), entropy.ValidateID("tenant", a.tenant), rights.CheckOwner(who, &entropy.JobSpec{Tenant: a.tenant}))
+	a = address{cmp.Or(tenant, who.Within(), jobs.DefaultTenant), to}
+	err = cmp.Or(a.validate(), core.ValidateID("tenant", a.tenant), rights.CheckOwner(who, &entropy.JobSpec{Tenant: a.tenant}))
 	if err == nil && from != nil && !from.Spec.Persistent && !strings.HasPrefix(string(from.Root()), a.stem()) {
 		err = entropy.Errorf(entropy.CodeForbidden, "permission denied: job %s was submitted without --persistent, so it can send only within its tree", from.ID)
 	}

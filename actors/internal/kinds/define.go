@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -20,7 +21,7 @@ const (
 
 // DefineKind implements [jobs.KindService].
 func (s *Service) DefineKind(ctx context.Context, kind string, spec entropy.JobSpec) error {
-	if who := entropy.PrincipalFrom(ctx); who.Role == entropy.RoleJob {
+	if who := core.PrincipalFrom(ctx); who.Role == core.RoleJob {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: job %s can define a kind only along with a message to it", who.Name)
 	}
 	next, err := s.admit(ctx, nil, kind, spec)
@@ -110,7 +111,7 @@ func (s *Service) record(ctx context.Context, e *entry, eventType string, attrs 
 		return err
 	}
 	entity, version := next.Entity()
-	_, err = s.cfg.Journal.Append(context.WithoutCancel(ctx), entropy.Change{Entity: entity, Expected: version - 1, Events: []entropy.Event{event}, State: &next})
+	_, err = s.cfg.Journal.Append(context.WithoutCancel(ctx), core.Change{Entity: entity, Expected: version - 1, Events: []entropy.Event{event}, State: &next})
 	return err
 }
 
@@ -185,5 +186,5 @@ func (s *Service) DeleteKind(ctx context.Context, tenant, kind string) error {
 	} else if n > 0 {
 		return entropy.Errorf(entropy.CodeConflict, "kind %s has unfinished actors (%d); first cancel the jobs with the label %s=%[1]s", kind, n, jobs.LabelKind)
 	}
-	return s.record(ctx, e, jobs.ActorKindDeleted, map[string]string{"principal": entropy.PrincipalFrom(ctx).String()})
+	return s.record(ctx, e, jobs.ActorKindDeleted, map[string]string{"principal": core.PrincipalFrom(ctx).String()})
 }

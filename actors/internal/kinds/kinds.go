@@ -14,13 +14,14 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/admission"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // Journal is the part of the journal that a [Service] uses besides that of its job directory.
 type Journal interface {
-	Append(ctx context.Context, changes ...entropy.Change) (entropy.Position, error)
+	Append(ctx context.Context, changes ...core.Change) (entropy.Position, error)
 	CountJobs(ctx context.Context, f entropy.JobFilter) (int64, error)
 }
 
@@ -31,7 +32,7 @@ type Config struct {
 	Operations *operation.Log
 	Gate       *admission.Gate
 	Submit     func(ctx context.Context, r *admission.Request, subs []entropy.Submission) ([]entropy.SubmitResult, error)
-	Accept     func(context.Context, *admission.Request, *entropy.Group, admission.Tickets, []string) (map[entropy.JobID]bool, error)
+	Accept     func(context.Context, *admission.Request, *jobs.Group, admission.Tickets, []string) (map[entropy.JobID]bool, error)
 	Now        func() time.Time
 	Logger     *slog.Logger
 }
@@ -83,7 +84,7 @@ func (s *Service) entryFor(k *jobs.ActorKind) *entry {
 
 // Load reads the kinds, and subtracts their sleeping actors from the tenants' counts of waiting jobs.
 func (m Manager) Load(ctx context.Context, waiting map[string]int) error {
-	err := m.cfg.Jobs.Journal.Documents(ctx, jobs.KindActorKind, func(d entropy.Document) error {
+	err := m.cfg.Jobs.Journal.Documents(ctx, jobs.KindActorKind, func(d core.Document) error {
 		m.KindChanged(d.(*jobs.ActorKind))
 		return nil
 	})
@@ -113,9 +114,9 @@ func (m Manager) Tenant(ctx context.Context, tenant string) (string, error) {
 }
 
 func callerTenant(ctx context.Context, tenant string) (string, error) {
-	who := entropy.PrincipalFrom(ctx)
-	tenant = cmp.Or(tenant, who.Within(), entropy.DefaultTenant)
-	return tenant, cmp.Or(entropy.ValidateID("tenant", tenant), rights.CheckTenant(who, tenant))
+	who := core.PrincipalFrom(ctx)
+	tenant = cmp.Or(tenant, who.Within(), jobs.DefaultTenant)
+	return tenant, cmp.Or(core.ValidateID("tenant", tenant), rights.CheckTenant(who, tenant))
 }
 
 // Kinds is like [entropy.Client.Kinds]. It hides no variables, and the specs must not be modified.
@@ -123,7 +124,7 @@ func (s *Service) Kinds(ctx context.Context, tenant string) ([]jobs.ActorKind, e
 	if _, err := callerTenant(ctx, tenant); err != nil {
 		return nil, err
 	}
-	return s.list(cmp.Or(tenant, entropy.PrincipalFrom(ctx).Within())), nil
+	return s.list(cmp.Or(tenant, core.PrincipalFrom(ctx).Within())), nil
 }
 
 // list returns the kinds of a tenant, or of all tenants.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/internal/testing/turnlab"
@@ -110,9 +111,9 @@ func TestKindsAgainstAModel(t *testing.T) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			turnlab.Run(t, func(l *turnlab.Lab) {
 				r, ended := rand.New(rand.NewPCG(seed, 0)), map[entropy.JobID]bool{}
-				callers := []caller{{l.AddUser("root", entropy.RoleAdmin, ""), "root", ""}}
+				callers := []caller{{l.AddUser("root", core.RoleAdmin, ""), "root", ""}}
 				for _, c := range [][2]string{{"ann", "blue"}, {"ben", "blue"}, {"cy", "red"}} {
-					callers = append(callers, caller{l.AddUser(c[0], entropy.RoleUser, c[1]), c[0], c[1]})
+					callers = append(callers, caller{l.AddUser(c[0], core.RoleUser, c[1]), c[0], c[1]})
 				}
 				kinds := map[string]*kindModel{"blue": {actors: map[string]entropy.JobID{}}, "red": {actors: map[string]entropy.JobID{}}}
 				for n := range 120 {
@@ -174,13 +175,13 @@ func TestInterruptedDeployIsFinished(t *testing.T) {
 	for name, resume := range map[string]func(*turnlab.Lab){"restart": (*turnlab.Lab).Restart, "retry": func(l *turnlab.Lab) { l.SetFault(nil) }} {
 		t.Run(name, func(t *testing.T) {
 			turnlab.Run(t, func(l *turnlab.Lab) {
-				ann := l.AddUser("ann", entropy.RoleUser, "blue")
+				ann := l.AddUser("ann", core.RoleUser, "blue")
 				k := kindModel{owner: "ann", version: 2, actors: map[string]entropy.JobID{}}
 				for _, name := range []string{"a", "b", "c"} {
 					k.actors[name], _ = send(ann, l, "", name, new(version("", 1)))
 				}
-				l.SetFault(func(c entropy.Change) (bool, error) {
-					if c.Entity == entropy.Entity(entropy.KindJob, string(k.actors["b"])) {
+				l.SetFault(func(c core.Change) (bool, error) {
+					if c.Entity == core.Entity(entropy.KindJob, string(k.actors["b"])) {
 						return false, entropy.Errorf(entropy.CodeUnavailable, "not written")
 					}
 					return true, nil
@@ -197,7 +198,7 @@ func TestInterruptedDeployIsFinished(t *testing.T) {
 
 func TestKindOfARemovedOwnerCanBeTakenOver(t *testing.T) {
 	turnlab.Run(t, func(l *turnlab.Lab) {
-		ann, ben, cy := l.AddUser("ann", entropy.RoleUser, "blue"), l.AddUser("ben", entropy.RoleUser, "blue"), l.AddUser("cy", entropy.RoleUser, "red")
+		ann, ben, cy := l.AddUser("ann", core.RoleUser, "blue"), l.AddUser("ben", core.RoleUser, "blue"), l.AddUser("cy", core.RoleUser, "red")
 		id, err := send(ann, l, "", "a", new(version("", 1)))
 		l.Want(err, "")
 		l.RemoveUser("ann")

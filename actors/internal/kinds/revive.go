@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/admission"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/actorid"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
@@ -61,7 +62,7 @@ type Revival struct {
 	Old    *entropy.Job
 	DryRun bool // only check
 	// Resume returns the command that fills the new job. No other job of the actor can be created during the call.
-	Resume func() (entropy.JobCommand, error)
+	Resume func() (jobs.JobCommand, error)
 }
 
 // Revive creates the job that continues a canceled one, with the kind's current definition and owner. If that job exists
@@ -107,16 +108,16 @@ func (m Manager) Revive(ctx context.Context, r Revival) (entropy.JobID, error) {
 }
 
 // create commits a job together with a command for it.
-func (s *Service) create(ctx context.Context, r *admission.Request, sub entropy.Submission, then entropy.JobCommand) error {
+func (s *Service) create(ctx context.Context, r *admission.Request, sub entropy.Submission, then jobs.JobCommand) error {
 	admitted, err := r.Admit(ctx, []entropy.Submission{sub})
 	if err != nil {
 		return err
 	}
-	g, err := entropy.NewGroup([]entropy.Submission{admitted[0].Submission}, r.Owner(), s.cfg.Now())
+	g, err := jobs.NewGroup([]entropy.Submission{admitted[0].Submission}, r.Owner(), s.cfg.Now())
 	if err := cmp.Or(admitted[0].Ticket.Err(), err, s.cfg.Operations.Writable()); err != nil {
 		return err
 	}
-	g.Jobs[0].Then = []entropy.JobCommand{then}
+	g.Jobs[0].Then = []jobs.JobCommand{then}
 	_, err = s.cfg.Accept(ctx, r, g, admission.Tickets{sub.ID: admitted[0].Ticket}, nil)
 	return err
 }

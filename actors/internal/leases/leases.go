@@ -13,10 +13,11 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Extension returns how much longer a lease lasts after an orderly stop.
-func Extension(l *entropy.Lease) time.Duration { return min(5*l.TTL.D(), 5*time.Minute) }
+func Extension(l *jobs.Lease) time.Duration { return min(5*l.TTL.D(), 5*time.Minute) }
 
 // Extensions records the extended leases of members. The zero value is ready, and safe for concurrent use.
 type Extensions struct {
@@ -105,7 +106,7 @@ func (e *Extensions) Grant(w entropy.WorkerID, held []entropy.Held, now time.Dur
 // and Withdraw ends those that the worker reports as given up. It returns the worker's remaining extensions with a
 // length of 0, which asks the worker to give those up too. It does nothing once another shutdown has begun, because the
 // heartbeat may be older than a new extension.
-func (e *Extensions) Withdraw(w entropy.WorkerID, h *entropy.Heartbeat) map[entropy.AssignmentID]entropy.Duration {
+func (e *Extensions) Withdraw(w entropy.WorkerID, h *jobs.Heartbeat) map[entropy.AssignmentID]entropy.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.offers != nil || len(e.holders) == 0 {

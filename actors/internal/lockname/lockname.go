@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
@@ -25,7 +26,7 @@ func Of(id entropy.JobID, s *entropy.JobSpec) string {
 // Lost returns the locks of earlier attempts that may still be running in an assignment's directory. It covers the
 // assignment's own job, and the jobs that it retries or depends on. The search stops at an attempt whose processes are
 // known to have ended, because that attempt waited for all earlier ones.
-func Lost(a *entropy.Assignment, find func(entropy.JobID) (*entropy.Job, error)) (names []string) {
+func Lost(a *jobs.Assignment, find func(entropy.JobID) (*entropy.Job, error)) (names []string) {
 	if !dirid.ModeOf(&a.Spec).MayBeInPlace() || a.Rank > 0 || a.Restarts == 0 && a.Spec.RetryOf == "" && len(a.Spec.After) == 0 {
 		return nil
 	}
@@ -61,5 +62,5 @@ func Lost(a *entropy.Assignment, find func(entropy.JobID) (*entropy.Job, error))
 
 // outlivesLease reports whether a job can run in a directory after its lease has ended.
 func outlivesLease(s *entropy.JobSpec, dir string) bool {
-	return dirid.ModeOf(s).MayBeInPlace() && dirid.Placement(s).Dir.Path == dir && s.Disconnect.Worker != entropy.DisconnectStop
+	return dirid.ModeOf(s).MayBeInPlace() && dirid.Placement(s).Dir.Path == dir && s.Disconnect.Worker != jobs.DisconnectStop
 }

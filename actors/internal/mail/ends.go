@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/actorrows"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
@@ -101,7 +102,7 @@ func endOf(j *entropy.Job, events []entropy.Event) (end, bool) {
 
 // Follow notes a commit of a job's events. It does not block.
 func (x *EndIndex) Follow(j *entropy.Job, events []entropy.Event) {
-	if n := len(events); n > 0 && events[n-1].Type == entropy.JobStateSaved {
+	if n := len(events); n > 0 && events[n-1].Type == jobs.JobStateSaved {
 		x.trim(j.ID, cmp.Or(j.Actor.Ends, events[n-1].Seq))
 	}
 	if len(events) > 0 && events[0].Type == entropy.JobSubmitted {
@@ -217,8 +218,8 @@ func (x *EndIndex) Waking(ctx context.Context, sleeper *entropy.Job, seq uint64)
 }
 
 // among returns the descendants in ids that have ended, and the position to continue from.
-func (x *EndIndex) among(ctx context.Context, actor *entropy.Job, ids []entropy.JobID) (entropy.EndPage, error) {
-	page, seqs := entropy.EndPage{IDs: []entropy.JobID{}}, map[entropy.JobID]uint64{}
+func (x *EndIndex) among(ctx context.Context, actor *entropy.Job, ids []entropy.JobID) (jobs.EndPage, error) {
+	page, seqs := jobs.EndPage{IDs: []entropy.JobID{}}, map[entropy.JobID]uint64{}
 	if version := actor.ActorRecord().Saved; version != 0 { // earlier ends need not be loaded
 		saved, err := x.Events(ctx, actor.ID, version, version)
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // prunedIndex returns an index whose journal has no children left.
@@ -15,7 +16,7 @@ func prunedIndex() *EndIndex {
 
 func TestEndOfAReusedID(t *testing.T) {
 	x, actor := prunedIndex(), &entropy.Job{ID: "a"}
-	child := &entropy.Job{ID: "c", Lineage: &entropy.Lineage{Parent: "a", Ancestors: []entropy.JobID{"a"}}}
+	child := &entropy.Job{ID: "c", Lineage: &jobs.Lineage{Parent: "a", Ancestors: []entropy.JobID{"a"}}}
 	for i := range uint64(3) {
 		if ends, err := x.after(t.Context(), actor, 0); err != nil || uint64(len(ends)) != i {
 			t.Fatalf("after %d children, the ends are %v, %v", i, ends, err)
@@ -27,7 +28,7 @@ func TestEndOfAReusedID(t *testing.T) {
 
 func TestPrunedEndIsNotLost(t *testing.T) {
 	s := New(Config{Ends: prunedIndex(), TakenOver: map[entropy.AssignmentID]bool{"x": true}})
-	actor := &entropy.Job{ID: "a", Lease: &entropy.Lease{AssignmentID: "x"}}
+	actor := &entropy.Job{ID: "a", Lease: &jobs.Lease{AssignmentID: "x"}}
 	actor.Actor = new(actor.ActorRecord())
 	actor.Spec.Retry.NoRetry, actor.Actor.Ends = true, 7
 	for seq, want := range map[uint64]entropy.Code{7: "", 8: entropy.CodeConflict} {

@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/turnbox"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
@@ -57,7 +58,7 @@ func lastError(j *entropy.Job) string {
 		attempts = attempts[max(0, len(attempts)-1):]
 	}
 	for _, t := range slices.Backward(attempts) {
-		if t.End == entropy.EndFailed || t.End == entropy.EndLost || t.End == entropy.EndReleased && t.Message != "" {
+		if t.End == jobs.EndFailed || t.End == entropy.EndLost || t.End == jobs.EndReleased && t.Message != "" {
 			return cmp.Or(t.Message, string(t.End))
 		}
 	}
@@ -111,11 +112,11 @@ func (x *inspection) addMailbox(ctx context.Context) error {
 	var first []mailEvent // the oldest waiting messages so far, in order
 	rejections, unseen := map[uint64]string{}, a.Gaps.Count(j.Mail().Last)-a.Gaps.Count(position(j))
 	err := x.s.scanBackward(ctx, j, func(e mailEvent) bool {
-		waits := e.Type == entropy.JobMessageReceived && e.Number > position(j)
+		waits := e.Type == jobs.JobMessageReceived && e.Number > position(j)
 		switch why := rejections[e.Number]; {
 		case e.Rejected != "":
 			rejections[e.Number] = e.Rejected
-		case e.Type == entropy.JobMessageReceived && why != "" && len(x.Rejected) < shown:
+		case e.Type == jobs.JobMessageReceived && why != "" && len(x.Rejected) < shown:
 			x.Rejected = append(x.Rejected, x.message(ctx, &e, why))
 		case waits && why == "" && (j.State != entropy.Succeeded || e.Number > j.Received()):
 			x.Waiting, first = x.Waiting+1, slices.Insert(first[:min(len(first), shown-1)], 0, e)
@@ -138,7 +139,7 @@ func (x *inspection) addInbox(ctx context.Context) error {
 		return nil
 	}
 	return x.s.scanForward(ctx, j.ID, a.TurnRecord().Inbox, j.Version, func(e mailEvent) bool {
-		if e.Type == entropy.JobMessageReceived && e.Number > position(j) {
+		if e.Type == jobs.JobMessageReceived && e.Number > position(j) {
 			x.Messages = append(x.Messages, x.message(ctx, &e, ""))
 		}
 		return len(x.Messages) < min(x.Waiting, shown)
@@ -152,7 +153,7 @@ func (x *inspection) addRejectedTurns(ctx context.Context) error {
 	for _, version := range slices.Backward(versions) {
 		var m jobs.MessageView
 		err := x.s.scanForward(ctx, x.job.ID, version, min(version+uint64(searchedEvents/len(versions)), x.job.Version), func(e mailEvent) bool {
-			if e.version == version && e.Type == entropy.JobMessageReceived {
+			if e.version == version && e.Type == jobs.JobMessageReceived {
 				m = x.message(ctx, &e, "")
 			} else if e.Type == jobs.JobTurnsCommitted {
 				for _, r := range e.Turn.Commit.Replies {
@@ -179,7 +180,7 @@ func (s *Service) SkipMessage(ctx context.Context, id entropy.JobID, number uint
 	if err = cmp.Or(err, s.cfg.Operations.Writable()); err != nil {
 		return err
 	}
-	skip, rejected := jobs.SkipMail{Number: number, Principal: entropy.PrincipalFrom(ctx).String()}, false
+	skip, rejected := jobs.SkipMail{Number: number, Principal: core.PrincipalFrom(ctx).String()}, false
 	if j.Spec.Named != nil {
 		if first := j.ActorRecord().Gaps.Next(position(j)); number > first && number <= j.Mail().Last {
 			return entropy.Errorf(entropy.CodeConflict, "only the first waiting message of a named actor can be skipped, which is number %d", first)
@@ -190,7 +191,7 @@ func (s *Service) SkipMessage(ctx context.Context, id entropy.JobID, number uint
 	if number > position(j) {
 		err = s.scanBackward(ctx, j, func(e mailEvent) bool {
 			rejected = e.Number == number && e.Rejected != ""
-			return !rejected && (e.Type != entropy.JobMessageReceived || e.Number > number)
+			return !rejected && (e.Type != jobs.JobMessageReceived || e.Number > number)
 		})
 	}
 	if err == nil && !rejected {

@@ -20,6 +20,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/internal/turns"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/actorid"
 	"github.com/entropy-fabric/entropy/internal/format/childkey"
 	"github.com/entropy-fabric/entropy/internal/rights"
@@ -53,7 +56,7 @@ func Key(id entropy.JobID) string { return "mail:" + string(id) }
 
 // askMailbox passes a message to a job's actor. An array's ID gets a better error than "not found".
 func (s *Service) askMailbox(ctx context.Context, id entropy.JobID, message any) (any, error) {
-	if err := entropy.ValidateID("job id", string(id)); err != nil {
+	if err := core.ValidateID("job id", string(id)); err != nil {
 		return nil, err
 	}
 	v, err := s.cfg.Jobs.Ask(ctx, string(id), message).Await(ctx)
@@ -69,7 +72,7 @@ func (s *Service) askMailbox(ctx context.Context, id entropy.JobID, message any)
 
 // stored is a message, a reply or a saved state.
 type stored struct {
-	entropy.Mail
+	jobs.Mail
 	rejected string
 }
 
@@ -99,12 +102,12 @@ func (s *Service) mailAt(ctx context.Context, id entropy.JobID, versions []uint6
 }
 
 func (s *Service) decode(ctx context.Context, id entropy.JobID, raw *entropy.Event) (stored, error) {
-	e, err := entropy.DecodeJobEvent(*raw)
+	e, err := jobs.DecodeJobEvent(*raw)
 	m := e.Attrs.Mail
 	if err != nil || m == nil {
 		return stored{}, cmp.Or[error](err, entropy.Errorf(entropy.CodeInternal, "event %d of job %s has no message", raw.Version, id))
 	}
-	found := []stored{{entropy.Mail{Body: m.Body, From: m.From, Sender: e.Attrs.Principal, SentAt: e.TS}, m.Rejected}}
+	found := []stored{{jobs.Mail{Body: m.Body, From: m.From, Sender: e.Attrs.Principal, SentAt: e.TS}, m.Rejected}}
 	if m.Delayed != 0 {
 		if found, err = s.mailAt(ctx, id, []uint64{m.Delayed}); err != nil {
 			return stored{}, err
@@ -120,9 +123,9 @@ const keySkew = 10 * time.Minute
 // setKey sets the deduplication key of a message. If an actor job sends a delayed message (a timer), setKey first
 // matches it with the timers of earlier attempts, so that a retry of the job does not set it twice. It returns the
 // result of that match; see package claims.
-func (s *Service) setKey(ctx context.Context, put *entropy.PutMail, to entropy.JobID, key string, skipped int) (timer claims.Named, _ error) {
-	who, made := entropy.PrincipalFrom(ctx), childkey.Generated(key)
-	if put.Delay > 0 && who.Role == entropy.RoleJob && key != "" {
+func (s *Service) setKey(ctx context.Context, put *jobs.PutMail, to entropy.JobID, key string, skipped int) (timer claims.Named, _ error) {
+	who, made := core.PrincipalFrom(ctx), childkey.Generated(key)
+	if put.Delay > 0 && who.Role == core.RoleJob && key != "" {
 		r := claims.Request{Name: claims.Timer + key + strings.Repeat("+", skipped), Exact: made.IsZero()}
 		if r.Work, _ = claims.Hash(to, put.Body); r.Exact { // the body was validated, so Hash cannot fail
 			r.Name = claims.Timer + string(operation.DerivedID("timer", string(to), key))
@@ -144,21 +147,21 @@ func (s *Service) setKey(ctx context.Context, put *entropy.PutMail, to entropy.J
 	return timer, nil
 }
 
-// Send implements entropy.ActorService.
-func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing) (entropy.Sent, error) {
+// Send implements jobs.ActorService.
+func (s *Service) Send(ctx context.Context, to entropy.JobID, m jobs.Outgoing) (jobs.Sent, error) {
 	if actorid.Reserved(to) {
 		return s.cfg.Turns.Send(ctx, to, m)
 	}
-	body, err := entropy.CompactMail(m.Body)
-	if err == nil && len(m.Key) > entropy.MaxMailKey {
-		err = entropy.Errorf(entropy.CodeInvalid, "the key has %d bytes, at most %d are allowed", len(m.Key), entropy.MaxMailKey)
+	body, err := jobs.CompactMail(m.Body)
+	if err == nil && len(m.Key) > jobs.MaxMailKey {
+		err = entropy.Errorf(entropy.CodeInvalid, "the key has %d bytes, at most %d are allowed", len(m.Key), jobs.MaxMailKey)
 	}
 	if err := cmp.Or(turns.CheckCaller(ctx), err, ctx.Err(), s.cfg.Operations.Writable()); err != nil {
-		return entropy.Sent{}, err
+		return jobs.Sent{}, err
 	}
-	who := entropy.PrincipalFrom(ctx)
-	put := entropy.PutMail{Body: body, Principal: who.String(), Delay: m.Delay.D(), KeySum: crc32.ChecksumIEEE([]byte(m.Key))}
-	if who.Role == entropy.RoleJob {
+	who := core.PrincipalFrom(ctx)
+	put := jobs.PutMail{Body: body, Principal: who.String(), Delay: m.Delay.D(), KeySum: crc32.ChecksumIEEE([]byte(m.Key))}
+	if who.Role == core.RoleJob {
 		put.From = entropy.JobID(who.Name)
 	}
 	return s.send(ctx, to, m.Key, put, 0)
@@ -173,36 +176,36 @@ func (s *Service) hasReceived(ctx context.Context, id entropy.JobID, number uint
 // send stores a message. A delayed message that an actor job sends to itself normally counts as a duplicate of an
 // identical one from an earlier attempt. But if the job has already received that one, it must be setting a new timer.
 // In that case send calls itself to try the next match; the skipped argument counts those calls.
-func (s *Service) send(ctx context.Context, to entropy.JobID, key string, m entropy.PutMail, skipped int) (entropy.Sent, error) {
+func (s *Service) send(ctx context.Context, to entropy.JobID, key string, m jobs.PutMail, skipped int) (jobs.Sent, error) {
 	put := m
 	timer, err := s.setKey(ctx, &put, to, key, skipped)
 	if err != nil {
-		return entropy.Sent{}, err
+		return jobs.Sent{}, err
 	}
 	v, err := s.put(ctx, to, put)
 	if err != nil {
-		return entropy.Sent{}, err
+		return jobs.Sent{}, err
 	}
 	repeated, ok := v.(job.Repeated)
 	if !ok {
-		return entropy.Sent{Number: v.(*job.Outcome).Decision.Events[0].Attrs.Mail.Number, Created: true}, nil
+		return jobs.Sent{Number: v.(*job.Outcome).Decision.Events[0].Attrs.Mail.Number, Created: true}, nil
 	}
 	if timer.Inherited && put.From == to && repeated.Number > 0 && !childkey.Generated(key).IsZero() {
 		if spent, err := s.hasReceived(ctx, to, repeated.Number); err != nil {
-			return entropy.Sent{}, err
+			return jobs.Sent{}, err
 		} else if spent {
 			return s.send(ctx, to, key, m, skipped+1)
 		}
 	}
 	if timer.Inherited { // do not compare the bodies, which may differ between attempts
-		return entropy.Sent{Number: repeated.Number}, nil
+		return jobs.Sent{Number: repeated.Number}, nil
 	}
 	if err = s.checkRepeat(ctx, to, repeated, key, put.Body); err != nil && timer.Name != "" {
 		// Drop the claim, or a later attempt would accept the conflicting key.
 		_, failed := (&claims.Claim{Refused: []string{timer.Name}}).Send(ctx, s.cfg.Jobs.Shards)
 		err = cmp.Or(failed, err)
 	}
-	return entropy.Sent{Number: repeated.Number}, err
+	return jobs.Sent{Number: repeated.Number}, err
 }
 
 // checkRepeat returns an error if a key was first used for another body.
@@ -235,10 +238,10 @@ func (s *Service) admitOwn(ctx context.Context, id entropy.JobID, n int) error {
 }
 
 // put charges a message to the tenant's quota and stores it. A duplicate succeeds even if the quota is used up.
-func (s *Service) put(ctx context.Context, to entropy.JobID, m entropy.PutMail) (any, error) {
+func (s *Service) put(ctx context.Context, to entropy.JobID, m jobs.PutMail) (any, error) {
 	done, refused := s.admit(ctx, to, len(m.Body))
 	if refused != nil {
-		v, err := s.askMailbox(ctx, to, entropy.PutMail{Key: m.Key})
+		v, err := s.askMailbox(ctx, to, jobs.PutMail{Key: m.Key})
 		if _, repeated := v.(job.Repeated); repeated {
 			return v, nil
 		}
@@ -259,7 +262,7 @@ func sameJSON(a, b []byte) bool {
 // await calls check immediately and whenever one of the keys rings, until it reports true. It returns nil if
 // wait elapses first.
 func (s *Service) await(ctx context.Context, wait time.Duration, check func() (bool, error), keys ...string) error {
-	limited, cancel := context.WithTimeout(ctx, min(wait, entropy.MaxWait))
+	limited, cancel := context.WithTimeout(ctx, min(wait, service.MaxWait))
 	defer cancel()
 	done, err := s.cfg.Bell.Wait(limited, func() (bool, error) {
 		done, err := check()
@@ -273,16 +276,16 @@ func (s *Service) await(ctx context.Context, wait time.Duration, check func() (b
 
 // readerOf returns the calling attempt, or an error unless the caller is the job that owns the mailbox.
 func (s *Service) readerOf(ctx context.Context, id entropy.JobID) (entropy.AssignmentID, error) {
-	if who := entropy.PrincipalFrom(ctx); who.Role == entropy.RoleJob && who.Name == string(id) {
+	if who := core.PrincipalFrom(ctx); who.Role == core.RoleJob && who.Name == string(id) {
 		return entropy.AssignmentID(who.Token), cmp.Or(turns.CheckCaller(ctx), s.cfg.Operations.Writable())
 	}
 	return "", entropy.Errorf(entropy.CodeForbidden, "permission denied: only job %s itself can reply to its messages, mark them as done or save its state", id)
 }
 
-// Reply implements entropy.ActorService.
-func (s *Service) Reply(ctx context.Context, id entropy.JobID, number uint64, r entropy.MailReply) error {
+// Reply implements jobs.ActorService.
+func (s *Service) Reply(ctx context.Context, id entropy.JobID, number uint64, r jobs.MailReply) error {
 	attempt, denied := s.readerOf(ctx, id)
-	body, invalid := entropy.CompactMail(r.Body)
+	body, invalid := jobs.CompactMail(r.Body)
 	if r.Reject != "" {
 		body, invalid = nil, nil
 	}
@@ -296,21 +299,21 @@ func (s *Service) Reply(ctx context.Context, id entropy.JobID, number uint64, r 
 		}
 		return v.(*job.FoundMail).Job.CheckAttempt(attempt) // the reply is already stored, so it needs no room
 	}
-	_, err := s.askMailbox(ctx, id, entropy.ReplyToMail{AssignmentID: attempt, Number: number, Body: body, Reject: r.Reject})
+	_, err := s.askMailbox(ctx, id, jobs.ReplyToMail{AssignmentID: attempt, Number: number, Body: body, Reject: r.Reject})
 	return err
 }
 
-// DoneWithMail implements entropy.ActorService.
-func (s *Service) DoneWithMail(ctx context.Context, id entropy.JobID, d entropy.MailDone) error {
+// DoneWithMail implements jobs.ActorService.
+func (s *Service) DoneWithMail(ctx context.Context, id entropy.JobID, d jobs.MailDone) error {
 	attempt, err := s.readerOf(ctx, id)
 	if err == nil {
-		_, err = s.askMailbox(ctx, id, entropy.FinishMail{AssignmentID: attempt, Through: d.Through})
+		_, err = s.askMailbox(ctx, id, jobs.FinishMail{AssignmentID: attempt, Through: d.Through})
 	}
 	return err
 }
 
-// AwaitReply implements entropy.ActorService.
-func (s *Service) AwaitReply(ctx context.Context, id entropy.JobID, number uint64, wait time.Duration) (reply entropy.MailReply, err error) {
+// AwaitReply implements jobs.ActorService.
+func (s *Service) AwaitReply(ctx context.Context, id entropy.JobID, number uint64, wait time.Duration) (reply jobs.MailReply, err error) {
 	if actorid.Reserved(id) {
 		return s.cfg.Turns.AwaitReply(ctx, id, number, wait)
 	}

@@ -11,20 +11,22 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/claims"
 	"github.com/entropy-fabric/entropy/actors/internal/turns"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-// Receive implements entropy.ActorService.
-func (s *Service) Receive(ctx context.Context, q entropy.MailQuery) (page entropy.MailPage, err error) {
+// Receive implements jobs.ActorService.
+func (s *Service) Receive(ctx context.Context, q jobs.MailQuery) (page jobs.MailPage, err error) {
 	if err := turns.CheckCaller(ctx); err != nil {
 		return page, err
 	}
 	find, keys := &job.FindMail{After: q.After, Limit: max(1, min(cmp.Or(q.Limit, defaultMailPage), entropy.MaxBatch))}, []string{Key(q.JobID)}
-	who := entropy.PrincipalFrom(ctx)
-	if who.Role == entropy.RoleJob && q.After != nil { // record that the job has read the messages up to q.After
-		s.cfg.Jobs.Tell(string(q.JobID), &job.Command{Cmd: entropy.ReadMail{AssignmentID: entropy.AssignmentID(who.Token), Through: *q.After}})
+	who := core.PrincipalFrom(ctx)
+	if who.Role == core.RoleJob && q.After != nil { // record that the job has read the messages up to q.After
+		s.cfg.Jobs.Tell(string(q.JobID), &job.Command{Cmd: jobs.ReadMail{AssignmentID: entropy.AssignmentID(who.Token), Through: *q.After}})
 	}
 	if q.Confirm {
-		return entropy.MailPage{Messages: []entropy.Mail{}}, nil
+		return jobs.MailPage{Messages: []jobs.Mail{}}, nil
 	}
 	ends := func() ([]end, error) { return nil, nil }
 	if q.Ends != nil {
@@ -43,7 +45,7 @@ func (s *Service) Receive(ctx context.Context, q entropy.MailQuery) (page entrop
 	err = s.await(ctx, q.Wait, func() (_ bool, err error) {
 		page.Children, _ = s.cfg.Unfinished(q.JobID) // count first: if no child is left, the read below has all that they sent
 		j, page.Messages, err = s.history(ctx, q.JobID, find, ends)
-		if err == nil && who.Role == entropy.RoleJob {
+		if err == nil && who.Role == core.RoleJob {
 			if result.Timeout, err = s.replay(ctx, j, result.Assignment, q, &page); err == nil {
 				page.Messages, err = s.deliver(ctx, j, result.Assignment, page.Messages)
 			}
@@ -51,18 +53,18 @@ func (s *Service) Receive(ctx context.Context, q entropy.MailQuery) (page entrop
 		return err == nil && (len(page.Messages) > 0 || j.State.Terminal() || page.TimedOut || q.WhileChildren && page.Children == 0), err
 	}, keys...)
 	if err != nil {
-		return entropy.MailPage{}, err
+		return jobs.MailPage{}, err
 	}
 	result.Timeout, result.Messages = cmp.Or(result.Timeout, timeoutOf(j, q, &page)), slices.Clone(page.Messages)
-	if who.Role == entropy.RoleJob && (result.Timeout != nil || len(page.Messages) > 0) {
+	if who.Role == core.RoleJob && (result.Timeout != nil || len(page.Messages) > 0) {
 		s.cfg.Jobs.Tell(string(q.JobID), result)
 	}
 	return page, nil
 }
 
 // timeoutOf returns the timeout to record if page ends the actor's receive without a message, and otherwise nil.
-func timeoutOf(j *entropy.Job, q entropy.MailQuery, page *entropy.MailPage) *entropy.ReceiveTimeout {
-	at := &entropy.ReceiveTimeout{After: j.Mail().Last, Childless: q.WhileChildren && page.Children == 0}
+func timeoutOf(j *entropy.Job, q jobs.MailQuery, page *jobs.MailPage) *jobs.ReceiveTimeout {
+	at := &jobs.ReceiveTimeout{After: j.Mail().Last, Childless: q.WhileChildren && page.Children == 0}
 	if len(page.Messages) > 0 || !at.Childless && (q.Timeout == nil || !q.Final) {
 		return nil
 	}
@@ -78,14 +80,14 @@ func timeoutOf(j *entropy.Job, q entropy.MailQuery, page *entropy.MailPage) *ent
 // replay makes a receive time out where the same receive did in an earlier attempt. It removes from the page the
 // messages that arrived after that timeout. If none is left, it returns the timeout.
 func (s *Service) replay(ctx context.Context, j *entropy.Job, attempt entropy.AssignmentID,
-	q entropy.MailQuery, page *entropy.MailPage,
-) (*entropy.ReceiveTimeout, error) {
+	q jobs.MailQuery, page *jobs.MailPage,
+) (*jobs.ReceiveTimeout, error) {
 	if j.ActorRecord().Unclaimed == 0 || q.Timeout == nil && !q.WhileChildren {
 		return nil, nil
 	}
 	v, err := s.cfg.Jobs.Ask(ctx, string(j.ID), &claims.Replay{Assignment: attempt, Query: q, Messages: page.Messages}).Await(ctx)
 	r, _ := v.(claims.Replayed)
-	switch page.Messages = append([]entropy.Mail{}, r.Messages...); {
+	switch page.Messages = append([]jobs.Mail{}, r.Messages...); {
 	case r.Timeout == nil:
 	case r.Timeout.Childless:
 		page.Children = 0
@@ -112,7 +114,7 @@ func (s *Service) checkEnd(ctx context.Context, actor *entropy.Job, seq uint64) 
 // deliver returns the messages and child termination notices from history that an attempt may receive now. Once a
 // stateful actor job has failed, it gets one at a time, and each delivery is journaled. If it fails again, the journal
 // shows which message it was handling.
-func (s *Service) deliver(ctx context.Context, j *entropy.Job, attempt entropy.AssignmentID, history []entropy.Mail) ([]entropy.Mail, error) {
+func (s *Service) deliver(ctx context.Context, j *entropy.Job, attempt entropy.AssignmentID, history []jobs.Mail) ([]jobs.Mail, error) {
 	a := j.ActorRecord()
 	if err := j.CheckAttempt(attempt); err != nil || j.Failures == 0 || !a.Stateful || a.Stale {
 		return history, err
@@ -121,14 +123,14 @@ func (s *Service) deliver(ctx context.Context, j *entropy.Job, attempt entropy.A
 	if len(history) > 0 {
 		history, number = history[:1], history[0].Number
 	}
-	_, err := s.cfg.Jobs.Command(ctx, j.ID, &job.Command{Cmd: entropy.ReadMail{AssignmentID: attempt, Handling: &number}})
+	_, err := s.cfg.Jobs.Command(ctx, j.ID, &job.Command{Cmd: jobs.ReadMail{AssignmentID: attempt, Handling: &number}})
 	return history, err
 }
 
 // history returns an actor job's next messages and child termination notices, merged in journal order. The two are read
 // separately while commits continue. To leave no gap, it reads the notices before the messages and, if there are
 // messages, again afterward.
-func (s *Service) history(ctx context.Context, id entropy.JobID, find *job.FindMail, ends func() ([]end, error)) (*entropy.Job, []entropy.Mail, error) {
+func (s *Service) history(ctx context.Context, id entropy.JobID, find *job.FindMail, ends func() ([]end, error)) (*entropy.Job, []jobs.Mail, error) {
 	ended, err := ends()
 	if err != nil {
 		return nil, nil, err
@@ -143,19 +145,19 @@ func (s *Service) history(ctx context.Context, id entropy.JobID, find *job.FindM
 		until = page[n-1].Seq
 		ended, err = ends()
 	}
-	history := make([]entropy.Mail, 0, len(page))
+	history := make([]jobs.Mail, 0, len(page))
 	for _, e := range ended {
 		if e.seq > until || len(history) == find.Limit {
 			break
 		}
 		if e.child {
-			history = append(history, entropy.Mail{Seq: e.seq, From: e.id, Ended: e.state, SentAt: e.at, Body: json.RawMessage("null")})
+			history = append(history, jobs.Mail{Seq: e.seq, From: e.id, Ended: e.state, SentAt: e.at, Body: json.RawMessage("null")})
 		}
 	}
 	for i := range page {
 		history = append(history, page[i].Mail)
 	}
-	slices.SortStableFunc(history, func(a, b entropy.Mail) int { return cmp.Compare(a.Seq, b.Seq) })
+	slices.SortStableFunc(history, func(a, b jobs.Mail) int { return cmp.Compare(a.Seq, b.Seq) })
 	return found.Job, history[:min(len(history), find.Limit)], err
 }
 
@@ -165,9 +167,9 @@ func (s *Service) outlivedRestore(j *entropy.Job) bool {
 	return j.Spec.Retry.NoRetry && j.Lease != nil && s.cfg.TakenOver[j.Lease.AssignmentID]
 }
 
-// Ends implements entropy.StateService.
-func (s *Service) Ends(ctx context.Context, id entropy.JobID, q entropy.EndQuery) (entropy.EndPage, error) {
-	page := entropy.EndPage{IDs: []entropy.JobID{}, Next: q.After}
+// Ends implements jobs.StateService.
+func (s *Service) Ends(ctx context.Context, id entropy.JobID, q jobs.EndQuery) (jobs.EndPage, error) {
+	page := jobs.EndPage{IDs: []entropy.JobID{}, Next: q.After}
 	actor, err := s.actor(ctx, id)
 	if err != nil {
 		return page, err

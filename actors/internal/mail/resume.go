@@ -10,7 +10,7 @@ import (
 )
 
 // maxResumed limits the states and messages that one transaction copies. It leaves room for one full mailbox.
-const maxResumed = 2 * entropy.MaxMailboxBytes
+const maxResumed = 2 * jobs.MaxMailboxBytes
 
 // Resumption copies ended actors into the retries of one request.
 type Resumption struct {
@@ -22,7 +22,7 @@ type Resumption struct {
 
 // Commands returns the commands that give the job next the state, waiting messages and timers of old. The messages
 // keep their numbers and keys.
-func (r *Resumption) Commands(ctx context.Context, old *entropy.Job, next entropy.JobID) ([]entropy.JobCommand, error) {
+func (r *Resumption) Commands(ctx context.Context, old *entropy.Job, next entropy.JobID) ([]jobs.JobCommand, error) {
 	s, a, start := r.Service, old.ActorRecord(), jobs.ResumeActor{Through: position(old)}
 	if a.Saved > 0 {
 		saved, err := s.eventAt(ctx, old.ID, a.Saved)
@@ -38,7 +38,7 @@ func (r *Resumption) Commands(ctx context.Context, old *entropy.Job, next entrop
 	if err != nil {
 		return nil, err
 	}
-	cmds := []entropy.JobCommand{jobs.ResumeActor{Through: start.Through}}
+	cmds := []jobs.JobCommand{jobs.ResumeActor{Through: start.Through}}
 	for i := range slices.Backward(open) {
 		e, source := &open[i], &open[i]
 		if e.Delayed != 0 {
@@ -46,14 +46,14 @@ func (r *Resumption) Commands(ctx context.Context, old *entropy.Job, next entrop
 				return nil, err
 			}
 		}
-		put := entropy.PutMail{Body: source.Body, From: source.From, Principal: source.Attrs.Principal, Key: e.Key, KeySum: e.KeySum}
+		put := jobs.PutMail{Body: source.Body, From: source.From, Principal: source.Attrs.Principal, Key: e.Key, KeySum: e.KeySum}
 		if put.From == old.ID {
-			if source.Type == entropy.JobMessageDelayed && a.Stateful && source.version > max(a.Saved, a.Began) {
+			if source.Type == jobs.JobMessageDelayed && a.Stateful && source.version > max(a.Saved, a.Began) {
 				continue // the new actor repeats the work since the last save, and so sets this timer again
 			}
 			put.From = next
 		}
-		if e.Type == entropy.JobMessageDelayed {
+		if e.Type == jobs.JobMessageDelayed {
 			put.Delay = max(e.Attrs.RetryAt.Sub(r.Now()), 1)
 		} else {
 			put.Floor = e.Number - 1
@@ -83,9 +83,9 @@ func (s *Service) openMail(ctx context.Context, j *entropy.Job) (open []mailEven
 		switch fired[e.Delayed] = true; {
 		case e.Rejected != "":
 			rejected[e.Number] = true
-		case e.Type == entropy.JobMessageDelayed && !fired[e.version]:
+		case e.Type == jobs.JobMessageDelayed && !fired[e.version]:
 			missing, open = missing-e.Bytes, append(open, e)
-		case e.Type == entropy.JobMessageReceived && e.Number > j.Mail().Done:
+		case e.Type == jobs.JobMessageReceived && e.Number > j.Mail().Done:
 			if missing -= e.Bytes; e.Number > position(j) && !rejected[e.Number] {
 				open = append(open, e)
 			}

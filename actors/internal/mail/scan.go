@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // scanPiece is how many events a scan reads at once.
@@ -12,8 +13,8 @@ const scanPiece = 128
 
 // mailEvent is an event that has mail attributes.
 type mailEvent struct {
-	entropy.JobEvent
-	*entropy.MailAttrs
+	jobs.JobEvent
+	*jobs.MailAttrs
 	version uint64
 }
 
@@ -22,8 +23,8 @@ type mailEvent struct {
 func (s *Service) mailEvents(ctx context.Context, id entropy.JobID, first, last uint64) (events []mailEvent, _ error) {
 	raw, err := s.cfg.Events(ctx, id, first, last)
 	for i := 0; i < len(raw) && err == nil; i++ {
-		var e entropy.JobEvent
-		if e, err = entropy.DecodeJobEvent(raw[i]); e.Attrs.Mail != nil {
+		var e jobs.JobEvent
+		if e, err = jobs.DecodeJobEvent(raw[i]); e.Attrs.Mail != nil {
 			events = append(events, mailEvent{e, e.Attrs.Mail, raw[i].Version})
 		}
 	}

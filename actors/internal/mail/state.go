@@ -7,6 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/claims"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // actor returns a job that has a mailbox. The caller must not change it.
@@ -18,31 +19,31 @@ func (s *Service) actor(ctx context.Context, id entropy.JobID) (*entropy.Job, er
 	return v.(*job.FoundMail).Job, nil
 }
 
-// LoadState implements entropy.StateService.
-func (s *Service) LoadState(ctx context.Context, id entropy.JobID) (entropy.ActorState, error) {
+// LoadState implements jobs.StateService.
+func (s *Service) LoadState(ctx context.Context, id entropy.JobID) (jobs.ActorState, error) {
 	j, err := s.actor(ctx, id)
 	if attempt, denied := s.readerOf(ctx, id); err == nil && denied == nil && !j.ActorRecord().Stateful {
-		s.cfg.Jobs.Tell(string(id), &job.Command{Cmd: entropy.ReadMail{AssignmentID: attempt, State: true}})
+		s.cfg.Jobs.Tell(string(id), &job.Command{Cmd: jobs.ReadMail{AssignmentID: attempt, State: true}})
 	}
 	if err != nil || j.ActorRecord().Saved == 0 {
-		return entropy.ActorState{}, err
+		return jobs.ActorState{}, err
 	}
 	saved, err := s.mailAt(ctx, id, []uint64{j.Actor.Saved})
 	if err != nil {
-		return entropy.ActorState{}, err
+		return jobs.ActorState{}, err
 	}
-	return entropy.ActorState{Value: saved[0].Body, Through: j.Actor.Through, Ends: new(j.Actor.Ends), Sleep: j.Sleeping()}, nil
+	return jobs.ActorState{Value: saved[0].Body, Through: j.Actor.Through, Ends: new(j.Actor.Ends), Sleep: j.Sleeping()}, nil
 }
 
-// SaveState implements entropy.StateService.
-func (s *Service) SaveState(ctx context.Context, id entropy.JobID, state entropy.ActorState) error {
+// SaveState implements jobs.StateService.
+func (s *Service) SaveState(ctx context.Context, id entropy.JobID, state jobs.ActorState) error {
 	attempt, denied := s.readerOf(ctx, id)
-	value, invalid := entropy.CompactMail(state.Value)
+	value, invalid := jobs.CompactMail(state.Value)
 	if entropy.ErrorCode(invalid) == entropy.CodeTooLarge {
-		invalid = entropy.Errorf(entropy.CodeTooLarge, "the state has more than the %d bytes that are allowed; the last saved one is kept", entropy.MaxMailBody)
+		invalid = entropy.Errorf(entropy.CodeTooLarge, "the state has more than the %d bytes that are allowed; the last saved one is kept", jobs.MaxMailBody)
 	}
 	err := cmp.Or(denied, invalid)
-	save := claims.Save{SaveState: entropy.SaveState{AssignmentID: attempt, Value: value, Through: state.Through}}
+	save := claims.Save{SaveState: jobs.SaveState{AssignmentID: attempt, Value: value, Through: state.Through}}
 	if state.Ends != nil {
 		save.Ends = *state.Ends
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 	"github.com/entropy-fabric/entropy/internal/rights"
@@ -32,7 +33,7 @@ type refusal struct {
 }
 
 // Refused notes a result that got VerdictNotFound. Workers up to release 0.4.0 send no report of it, but go on listing it as held.
-func (u *Jobs) Refused(w entropy.WorkerID, c *entropy.Completion) {
+func (u *Jobs) Refused(w entropy.WorkerID, c *jobs.Completion) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.refused == nil {
@@ -45,7 +46,7 @@ func (u *Jobs) Refused(w entropy.WorkerID, c *entropy.Completion) {
 }
 
 // Heard replaces a worker's report with that of its heartbeat.
-func (u *Jobs) Heard(w entropy.WorkerID, h *entropy.Heartbeat) {
+func (u *Jobs) Heard(w entropy.WorkerID, h *jobs.Heartbeat) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.reported == nil {
@@ -68,14 +69,14 @@ func (u *Jobs) Heard(w entropy.WorkerID, h *entropy.Heartbeat) {
 }
 
 // Alarms returns an alarm for each unknown job of a tenant, or of all tenants if it is "".
-func (u *Jobs) Alarms(workers []entropy.WorkerInfo, tenant string, now time.Time) (all []entropy.Alarm) {
+func (u *Jobs) Alarms(workers []entropy.WorkerInfo, tenant string, now time.Time) (all []service.Alarm) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for i := range workers {
 		w := &workers[i]
 		for k := range u.reported[w.ID] {
 			j := &u.reported[w.ID][k]
-			outdated := w.State != entropy.WorkerAlive && (now.After(j.Until) || reasons.Removed.In(w.Reason))
+			outdated := w.State != jobs.WorkerAlive && (now.After(j.Until) || reasons.Removed.In(w.Reason))
 			if !outdated && (tenant == "" || tenant == j.Tenant) {
 				all = append(all, jobAlarm(w.ID, j))
 			}
@@ -84,7 +85,7 @@ func (u *Jobs) Alarms(workers []entropy.WorkerInfo, tenant string, now time.Time
 	return limit(all, alarms.UnknownJob, "the cluster has no record of %d more jobs; the workers' logs name them")
 }
 
-func jobAlarm(w entropy.WorkerID, j *jobs.UnknownJob) entropy.Alarm {
+func jobAlarm(w entropy.WorkerID, j *jobs.UnknownJob) service.Alarm {
 	job := fmt.Sprintf("job %.200s", j.JobID)
 	if j.Name != "" {
 		job += fmt.Sprintf(" %.100q", j.Name)
@@ -93,7 +94,7 @@ func jobAlarm(w entropy.WorkerID, j *jobs.UnknownJob) entropy.Alarm {
 		job += fmt.Sprintf(" of %.200s (tenant %.200s)", cmp.Or(user, "an unknown user"), j.Tenant)
 	}
 	end := "was stopped"
-	if j.Outcome == entropy.OutcomeSucceeded || j.Outcome == entropy.OutcomeFailed {
+	if j.Outcome == jobs.OutcomeSucceeded || j.Outcome == jobs.OutcomeFailed {
 		end = string(j.Outcome)
 	}
 	a := alarms.New(alarms.UnknownJob, fmt.Sprintf("%s/%.200s/%.200s", w, j.Tenant, j.AssignmentID),

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 	"github.com/entropy-fabric/entropy/internal/presence"
@@ -17,7 +20,7 @@ import (
 // maxAlarms limits the alarms that one call returns. One more counts the rest.
 const maxAlarms = 200
 
-func limit(all []entropy.Alarm, kind, format string) []entropy.Alarm {
+func limit(all []service.Alarm, kind, format string) []service.Alarm {
 	if len(all) <= maxAlarms {
 		return all
 	}
@@ -27,15 +30,15 @@ func limit(all []entropy.Alarm, kind, format string) []entropy.Alarm {
 // Machines finds the workers and GPUs that are missing, although no admin has retired them. The zero value is ready for
 // concurrent use.
 type Machines struct {
-	enrollments sync.Map // entropy.WorkerID to *entropy.Enrollment
+	enrollments sync.Map // entropy.WorkerID to *auth.Enrollment
 }
 
 // EnrollmentChanged records whether a worker was revoked or removed.
-func (m *Machines) EnrollmentChanged(e *entropy.Enrollment) { m.enrollments.Store(e.ID, e) }
+func (m *Machines) EnrollmentChanged(e *auth.Enrollment) { m.enrollments.Store(e.ID, e) }
 
 func (m *Machines) retired(id entropy.WorkerID) (revoked, removed bool) {
 	v, _ := m.enrollments.Load(id)
-	e, ok := v.(*entropy.Enrollment)
+	e, ok := v.(*auth.Enrollment)
 	return ok && e.Revoked, ok && e.Freed
 }
 
@@ -43,8 +46,8 @@ func (m *Machines) retired(id entropy.WorkerID) (revoked, removed bool) {
 func (m *Machines) MarkRemoved(workers []entropy.WorkerInfo) []entropy.WorkerInfo {
 	for i := range workers {
 		w := &workers[i]
-		if _, removed := m.retired(w.ID); removed && w.State != entropy.WorkerAlive {
-			w.State, w.LostAt, w.Reason = entropy.WorkerLeft, nil, reasons.Removed.String()
+		if _, removed := m.retired(w.ID); removed && w.State != jobs.WorkerAlive {
+			w.State, w.LostAt, w.Reason = jobs.WorkerLeft, nil, reasons.Removed.String()
 		}
 	}
 	return workers
@@ -52,8 +55,8 @@ func (m *Machines) MarkRemoved(workers []entropy.WorkerInfo) []entropy.WorkerInf
 
 // Alarms returns an alarm for each worker that is missing or lacks GPUs. saved has the times of the last heartbeats
 // before the control plane's start.
-func (m *Machines) Alarms(workers []entropy.WorkerInfo, saved map[entropy.WorkerID]time.Time, now time.Time) []entropy.Alarm {
-	var gpus, absent []entropy.Alarm
+func (m *Machines) Alarms(workers []entropy.WorkerInfo, saved map[entropy.WorkerID]time.Time, now time.Time) []service.Alarm {
+	var gpus, absent []service.Alarm
 	for i := range workers {
 		w := &workers[i]
 		since := lastSeen(w, saved[w.ID])
@@ -63,7 +66,7 @@ func (m *Machines) Alarms(workers []entropy.WorkerInfo, saved map[entropy.Worker
 			a := alarms.New(alarms.WorkerMissing, string(w.ID), "worker %s has been missing since %s", w.ID, since.UTC().Format(time.DateOnly))
 			a.Hint = "start it, or if it is gone for good, run: entropy worker rm " + string(w.ID)
 			absent = append(absent, a)
-		case len(w.MissingDevices) > 0 && (w.State == entropy.WorkerAlive || !presence.Temporary(&w.Worker)):
+		case len(w.MissingDevices) > 0 && (w.State == jobs.WorkerAlive || !presence.Temporary(&w.Worker)):
 			gpus = append(gpus, gpuAlarm(&w.Worker))
 		}
 	}
@@ -82,7 +85,7 @@ func lastSeen(w *entropy.WorkerInfo, saved time.Time) time.Time {
 	return w.RegisteredAt
 }
 
-func gpuAlarm(w *entropy.Worker) entropy.Alarm {
+func gpuAlarm(w *jobs.Worker) service.Alarm {
 	var names, indexes []string
 	for i := range w.MissingDevices {
 		d := &w.MissingDevices[i]

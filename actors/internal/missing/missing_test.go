@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/presence"
 )
@@ -20,21 +21,21 @@ type machine struct {
 	now time.Time
 }
 
-func newMachine(t *testing.T, gpus ...entropy.Device) *machine {
+func newMachine(t *testing.T, gpus ...jobs.Device) *machine {
 	m := &machine{t: t, now: time.Date(2027, 1, 4, 9, 0, 0, 0, time.UTC)}
 	m.ID = "w"
 	m.boot(gpus...)
 	return m
 }
 
-func (m *machine) apply(events []entropy.WorkerEvent) {
+func (m *machine) apply(events []jobs.WorkerEvent) {
 	if err := m.Apply(events[0]); err != nil {
 		m.t.Fatal(err)
 	}
 }
 
-func (m *machine) boot(gpus ...entropy.Device) {
-	events, _, err := m.Register(entropy.Registration{Nonce: entropy.NewID(), KeyHash: "k", BootID: "b", SpoolID: "s", Slots: 1, Devices: gpus}, m.now)
+func (m *machine) boot(gpus ...jobs.Device) {
+	events, _, err := m.Register(jobs.Registration{Nonce: entropy.NewID(), KeyHash: "k", BootID: "b", SpoolID: "s", Slots: 1, Devices: gpus}, m.now)
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -58,20 +59,20 @@ func (m *machine) after(d time.Duration, want string) {
 
 func TestALostWorkerIsMissingUntilItIsRemoved(t *testing.T) {
 	m := newMachine(t)
-	m.mark(entropy.WorkerWentLost)
+	m.mark(jobs.WorkerWentLost)
 	m.after(time.Hour, "")
 	m.after(day, "worker w has been missing since 2027-01-04")
 	m.after(400*day, "worker w has been missing since 2027-01-04")
-	m.EnrollmentChanged(&entropy.Enrollment{ID: "w", Revoked: true, Freed: true})
+	m.EnrollmentChanged(&auth.Enrollment{ID: "w", Revoked: true, Freed: true})
 	m.after(0, "")
-	if w := m.MarkRemoved([]entropy.WorkerInfo{m.WorkerInfo})[0]; w.State != entropy.WorkerLeft {
+	if w := m.MarkRemoved([]entropy.WorkerInfo{m.WorkerInfo})[0]; w.State != jobs.WorkerLeft {
 		t.Errorf("a removed worker is %s", w.State)
 	}
 }
 
 func TestAStoppedWorkerIsMissingAfterAWeek(t *testing.T) {
 	m := newMachine(t)
-	m.mark(entropy.WorkerDeparted)
+	m.mark(jobs.WorkerDeparted)
 	m.after(6*day, "")
 	m.after(day, "worker w has been missing since 2027-01-04")
 	if got := m.Machines.Alarms([]entropy.WorkerInfo{m.WorkerInfo}, map[entropy.WorkerID]time.Time{"w": m.now.Add(-day)}, m.now); got != nil {
@@ -85,27 +86,27 @@ func TestALaptopComesAndGoes(t *testing.T) {
 	m := newMachine(t)
 	const night = 16 * time.Hour
 	for i, away := range []time.Duration{time.Minute, night, night, night, 3 * day} {
-		if m.mark(entropy.WorkerWentLost); presence.LossExpected(&m.Worker) != (i > 2) {
+		if m.mark(jobs.WorkerWentLost); presence.LossExpected(&m.Worker) != (i > 2) {
 			t.Errorf("loss %d is misjudged after the returns %v", i, m.Returns)
 		}
 		if m.after(away, ""); i == 1 {
 			m.boot()
 		} else {
-			m.mark(entropy.WorkerReturned)
+			m.mark(jobs.WorkerReturned)
 		}
 	}
-	m.mark(entropy.WorkerWentLost)
+	m.mark(jobs.WorkerWentLost)
 	m.after(7*day, "worker w has been missing since 2027-01-09")
 	m.boot()
 	m.after(14*day, "")
-	if m.mark(entropy.WorkerWentLost); presence.LossExpected(&m.Worker) {
+	if m.mark(jobs.WorkerWentLost); presence.LossExpected(&m.Worker) {
 		t.Error("a loss is expected after two steady weeks")
 	}
 }
 
 func TestMissingGPUs(t *testing.T) {
-	a, b := entropy.Device{UUID: "a"}, entropy.Device{Index: 1, UUID: "b"}
-	m := newMachine(t, a, entropy.Device{Index: 2, UUID: "mig1", Parent: "b"}, entropy.Device{Index: 3, UUID: "mig2", Parent: "b"})
+	a, b := jobs.Device{UUID: "a"}, jobs.Device{Index: 1, UUID: "b"}
+	m := newMachine(t, a, jobs.Device{Index: 2, UUID: "mig1", Parent: "b"}, jobs.Device{Index: 3, UUID: "mig2", Parent: "b"})
 	m.boot(a, b)
 	m.after(0, "")
 	m.Devices[0].Aside = "broken fan"
@@ -125,17 +126,17 @@ func TestUnknownJobsOfAnOldWorkerAreHiddenFromUsers(t *testing.T) {
 	var u Jobs
 	m := newMachine(t)
 	workers := []entropy.WorkerInfo{m.WorkerInfo}
-	u.Refused("w", &entropy.Completion{JobID: "j", AssignmentID: "a"})
+	u.Refused("w", &jobs.Completion{JobID: "j", AssignmentID: "a"})
 	held := []entropy.Held{{JobID: "j", AssignmentID: "a", Spooled: true}}
-	u.Heard("w", &entropy.Heartbeat{Held: held})
+	u.Heard("w", &jobs.Heartbeat{Held: held})
 	if all := u.Alarms(workers, "", m.now); all != nil {
 		t.Errorf("before the worker could report it: %v", all)
 	}
-	u.Heard("w", &entropy.Heartbeat{Held: held})
+	u.Heard("w", &jobs.Heartbeat{Held: held})
 	if all, own := u.Alarms(workers, "", m.now), u.Alarms(workers, "lab", m.now); len(all) != 1 || len(own) != 0 {
 		t.Errorf("an admin sees %v, and a user %v", all, own)
 	}
-	u.Heard("w", &entropy.Heartbeat{Held: held, Unknown: []jobs.UnknownJob{{JobID: "j", AssignmentID: "a", Tenant: "lab"}}})
+	u.Heard("w", &jobs.Heartbeat{Held: held, Unknown: []jobs.UnknownJob{{JobID: "j", AssignmentID: "a", Tenant: "lab"}}})
 	if all, own := u.Alarms(workers, "", m.now), u.Alarms(workers, "lab", m.now); len(all) != 1 || len(own) != 1 {
 		t.Errorf("after a report, an admin sees %v, and a user %v", all, own)
 	}

@@ -9,12 +9,13 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // Journal is the subset of the journal that a [Log] uses.
 type Journal interface {
-	Operation(ctx context.Context, principal, id string) (*entropy.OperationRecord, error)
+	Operation(ctx context.Context, principal, id string) (*core.OperationRecord, error)
 	ReadOnly() bool
 }
 
@@ -39,7 +40,7 @@ func (l *Log) Writable() error {
 // Lookup checks that the journal is writable, and reports whether an operation was carried out already. If it was
 // not, the caller writes the record with its change.
 func (l *Log) Lookup(ctx context.Context, op entropy.Operation, verb, entity string) (
-	record *entropy.OperationRecord, done bool, err error,
+	record *core.OperationRecord, done bool, err error,
 ) {
 	if err := l.Writable(); err != nil {
 		return nil, false, err
@@ -47,10 +48,10 @@ func (l *Log) Lookup(ctx context.Context, op entropy.Operation, verb, entity str
 	if op.ID == "" {
 		return nil, false, nil
 	}
-	if err := entropy.ValidateID("operation id", op.ID); err != nil {
+	if err := core.ValidateID("operation id", op.ID); err != nil {
 		return nil, false, err
 	}
-	record = &entropy.OperationRecord{Principal: rights.Scope(entropy.PrincipalFrom(ctx)), ID: op.ID, Digest: verb + " " + entity, Entity: entity}
+	record = &core.OperationRecord{Principal: rights.Scope(core.PrincipalFrom(ctx)), ID: op.ID, Digest: verb + " " + entity, Entity: entity}
 	old, err := l.Journal.Operation(ctx, record.Principal, record.ID)
 	switch {
 	case err != nil:
@@ -65,7 +66,7 @@ func (l *Log) Lookup(ctx context.Context, op entropy.Operation, verb, entity str
 }
 
 // Repeated returns nil if err is a conflict with a concurrent call of the same operation, and err otherwise.
-func (l *Log) Repeated(ctx context.Context, record *entropy.OperationRecord, err error) error {
+func (l *Log) Repeated(ctx context.Context, record *core.OperationRecord, err error) error {
 	if record == nil || entropy.ErrorCode(err) != entropy.CodeConflict {
 		return err
 	}

@@ -37,7 +37,7 @@ type directory struct {
 }
 
 // directoryResults returns the files of an earlier attempt of a batch or --here job, or else those of its dependencies.
-func (s *Service) directoryResults(ctx context.Context, j *entropy.Job, id entropy.AssignmentID) (results entropy.JobResults, err error) {
+func (s *Service) directoryResults(ctx context.Context, j *entropy.Job, id entropy.AssignmentID) (results jobs.JobResults, err error) {
 	assignment := j.AssignmentOf(id)
 	if !shipped.HasPredecessors(&assignment) {
 		return results, nil

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -18,7 +19,7 @@ import (
 )
 
 // hereResults returns the tree that a --here job starts with: its project with the changes of its predecessors.
-func (d *directory) hereResults(ctx context.Context) (results entropy.JobResults, err error) {
+func (d *directory) hereResults(ctx context.Context) (results jobs.JobResults, err error) {
 	d.merge.ReadTree = d.readTree
 	if err = d.load(ctx); err == nil && len(d.start.Entries) > 0 {
 		d.start.InCopy = true
@@ -133,7 +134,7 @@ func (d *directory) readBlob(sum string, use func(io.Reader) error) error {
 	return use(r)
 }
 
-func (d *directory) readTree(j *entropy.Job, t *entropy.Attempt, files *entropy.FileDelivery) (shipped.State, error) {
+func (d *directory) readTree(j *entropy.Job, t *entropy.Attempt, files *jobs.FileDelivery) (shipped.State, error) {
 	s, err := shipped.ReadTree(j, t, files, d.readBlob)
 	if entropy.ErrorCode(err) == entropy.CodeNotFound {
 		err = changesGone(shipped.Name(j))
@@ -189,7 +190,7 @@ func (d *directory) noteDeleted(job string) {
 // expired reports whether the changes that a job saved last have expired.
 func (d *directory) expired(j *entropy.Job) bool {
 	saved, _ := shipped.LastSaved(j)
-	return saved != nil && slices.ContainsFunc(saved.Deliveries, func(f entropy.FileDelivery) bool {
+	return saved != nil && slices.ContainsFunc(saved.Deliveries, func(f jobs.FileDelivery) bool {
 		return f.Changes != nil && d.cluster.Now().After(f.ExpiresAt) &&
 			(!d.cluster.Pinned(j) || len(d.store.Missing([]string{f.Changes.SHA256})) > 0) // the pin may have come too late
 	})

@@ -10,6 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/content"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -25,7 +27,7 @@ type Service struct {
 // Cluster provides what a [Service] must know about users and workers.
 type Cluster struct {
 	Records rights.Records
-	User    func(principal string) (entropy.Principal, bool) // may be nil
+	User    func(principal string) (core.Principal, bool) // may be nil
 	Worker  func(entropy.WorkerID) (entropy.WorkerInfo, bool)
 	Pinned  func(*entropy.Job) bool // reports whether a job's changes are exempt from expiry
 	Now     func() time.Time
@@ -36,9 +38,9 @@ func New(jobs *jobdir.Directory, store content.Store, cluster Cluster) *Service 
 	return &Service{jobs, store, cluster}
 }
 
-// JobResults implements entropy.ResultWorkerService.
-func (s *Service) JobResults(ctx context.Context, held entropy.Held) (results entropy.JobResults, err error) {
-	who := entropy.PrincipalFrom(ctx)
+// JobResults implements jobs.ResultWorkerService.
+func (s *Service) JobResults(ctx context.Context, held entropy.Held) (results jobs.JobResults, err error) {
+	who := core.PrincipalFrom(ctx)
 	j, err := s.jobs.Journal.Job(ctx, held.JobID)
 	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && (!j.Holds(held.AssignmentID) || string(j.Holder(held.AssignmentID)) != who.Name) {
 		return results, entropy.Errorf(entropy.CodeSuperseded, "the worker %.64s does not hold the assignment %.64s", who.Name, held.AssignmentID)
@@ -63,7 +65,7 @@ func (s *Service) JobResults(ctx context.Context, held entropy.Held) (results en
 		results.Inputs, err = s.appendArtifacts(results.Inputs, sources[i])
 	}
 	if err != nil {
-		return entropy.JobResults{}, err
+		return jobs.JobResults{}, err
 	}
 	return results, nil
 }
@@ -123,14 +125,14 @@ func (s *Service) resultSources(ctx context.Context, tenant string, d entropy.De
 	}
 	members, err := s.jobs.FollowedMembers(ctx, source, retries, nil)
 	preferRetry(members, retries, d.Job)
-	if err == nil && d.On != entropy.OnEnd && len(members) < source.Array.Count {
+	if err == nil && d.On != jobs.OnEnd && len(members) < source.Array.Count {
 		err = gone(source.ID)
 	}
 	for i := 0; i < len(members) && err == nil; i++ {
 		switch m := members[i]; {
-		case m.Current.State == entropy.Succeeded || d.On == entropy.OnEnd && slurm.ResultDepth(d.Into) > 0:
+		case m.Current.State == entropy.Succeeded || d.On == jobs.OnEnd && slurm.ResultDepth(d.Into) > 0:
 			sources = append(sources, resultSource{m.Current, d.Into + "/" + strconv.Itoa(m.Index), m.Current.Artifacts})
-		case d.On != entropy.OnEnd:
+		case d.On != jobs.OnEnd:
 			err = entropy.Errorf(entropy.CodeInvalid, "the results of array %s are an input, but its member %d is %s", source.ID, m.Index, m.Current.State)
 		}
 	}
@@ -155,9 +157,9 @@ func (s *Service) appendArtifacts(inputs []entropy.Input, source resultSource) (
 	if j.FilesDeletedAt != nil {
 		return nil, gone(j.ID)
 	}
-	if len(inputs)+len(source.files) > entropy.MaxTreeEntries {
+	if len(inputs)+len(source.files) > jobs.MaxTreeEntries {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "the results that the job takes as inputs have more than %d files; "+
-			"let the jobs pack theirs into archives", entropy.MaxTreeEntries)
+			"let the jobs pack theirs into archives", jobs.MaxTreeEntries)
 	}
 	for _, a := range source.files {
 		if len(s.store.Missing([]string{a.SHA256})) > 0 {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -21,7 +22,7 @@ const (
 )
 
 // awaitDirectory is like directoryResults, but waits briefly for files in transit.
-func (s *Service) awaitDirectory(ctx context.Context, j *entropy.Job, id entropy.AssignmentID) (entropy.JobResults, error) {
+func (s *Service) awaitDirectory(ctx context.Context, j *entropy.Job, id entropy.AssignmentID) (jobs.JobResults, error) {
 	for poll := 0; ; poll++ {
 		results, err := s.directoryResults(ctx, j, id)
 		if err == nil || !reasons.TransitWait.In(err.Error()) || poll == transitPolls || retry.Sleep(ctx, 8*time.Millisecond<<poll) != nil {
@@ -66,5 +67,5 @@ func (s *Service) worthWaiting(t *entropy.Attempt, sender entropy.WorkerID) bool
 		return true
 	}
 	w, ok := s.cluster.Worker(sender)
-	return ok && w.State == entropy.WorkerAlive && (w.Spooled > 0 || w.LastHeartbeat == nil)
+	return ok && w.State == jobs.WorkerAlive && (w.Spooled > 0 || w.LastHeartbeat == nil)
 }

@@ -6,7 +6,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/schedules"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
@@ -14,11 +15,11 @@ import (
 // next such run raises the alarm again.
 type lapses struct {
 	mu     sync.Mutex
-	byName map[string]entropy.Alarm // by TENANT/NAME
+	byName map[string]service.Alarm // by TENANT/NAME
 }
 
 // set implements cron.Config.Lapsed.
-func (l *lapses) set(s *entropy.Schedule, why string) {
+func (l *lapses) set(s *schedules.Schedule, why string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	name := qualifiedName(&s.ScheduleSpec)
@@ -27,7 +28,7 @@ func (l *lapses) set(s *entropy.Schedule, why string) {
 		return
 	}
 	if l.byName == nil {
-		l.byName = map[string]entropy.Alarm{}
+		l.byName = map[string]service.Alarm{}
 	}
 	a := alarms.New(alarms.ScheduleSkipped, name, "the latest run of schedule %s was %s", s.EntityName(), why)
 	a.Hint = "start it now with: entropy schedule fire " + s.EntityName()
@@ -35,7 +36,7 @@ func (l *lapses) set(s *entropy.Schedule, why string) {
 }
 
 // Alarms returns the alarms about the schedules of a tenant, or of all tenants if that is "".
-func (s Manager) Alarms(tenant string) (all []entropy.Alarm) {
+func (s Manager) Alarms(tenant string) (all []service.Alarm) {
 	s.lapses.mu.Lock()
 	defer s.lapses.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(s.lapses.byName)) {

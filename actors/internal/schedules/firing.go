@@ -9,6 +9,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
@@ -16,29 +19,29 @@ import (
 type cronPort struct{ s *Service }
 
 // FiringID implements cron.Jobs.
-func (p cronPort) FiringID(s *entropy.Schedule, nominal time.Time) entropy.JobID {
+func (p cronPort) FiringID(s *schedules.Schedule, nominal time.Time) entropy.JobID {
 	return operation.DerivedID("schedule", s.EntityName(), strconv.FormatUint(s.Born, 10), nominal.UTC().Format(time.RFC3339))
 }
 
 // Submit implements cron.Jobs.
-func (p cronPort) Submit(ctx context.Context, s *entropy.Schedule, id entropy.JobID, nominal time.Time) error {
-	ctx = entropy.WithPrincipal(ctx, entropy.Principal{Role: entropy.KindSchedule, Name: s.Name})
+func (p cronPort) Submit(ctx context.Context, s *schedules.Schedule, id entropy.JobID, nominal time.Time) error {
+	ctx = core.WithPrincipal(ctx, core.Principal{Role: schedules.KindSchedule, Name: s.Name})
 	_, refused := p.s.fire(ctx, s, id, &nominal)
 	if refused == nil || !p.s.orphaned(s) {
 		return refused
 	}
 	op := entropy.Operation{Reason: entropy.AsError(refused).Message}
-	_, err := p.s.changeSchedule(ctx, s.EntityName(), "pause", op, func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
+	_, err := p.s.changeSchedule(ctx, s.EntityName(), "pause", op, func(old *schedules.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
 		if !unchanged(old, s) || !p.s.orphaned(old) {
 			return nil, refused
 		}
-		return old.Set(entropy.SchedulePause, principal, op, now)
+		return old.Set(schedules.SchedulePause, principal, op, now)
 	})
 	return cmp.Or(err, refused)
 }
 
 // fire submits a schedule's job, or requests its action, under an ID.
-func (s *Service) fire(ctx context.Context, of *entropy.Schedule, id entropy.JobID, nominal *time.Time) (entropy.SubmitResult, error) {
+func (s *Service) fire(ctx context.Context, of *schedules.Schedule, id entropy.JobID, nominal *time.Time) (entropy.SubmitResult, error) {
 	request, err := s.cfg.Gate.BeginFiring(of)
 	if err != nil {
 		return entropy.SubmitResult{}, err
@@ -46,7 +49,7 @@ func (s *Service) fire(ctx context.Context, of *entropy.Schedule, id entropy.Job
 	if len(of.Action) == 0 {
 		sub := of.Submission(id, nominal)
 		if nominal == nil {
-			sub.Spec.Env[entropy.EnvFiredBy] = entropy.PrincipalFrom(ctx).String()
+			sub.Spec.Env[schedules.EnvFiredBy] = core.PrincipalFrom(ctx).String()
 		}
 		results, err := s.cfg.Submit(ctx, request, []entropy.Submission{sub})
 		if err != nil {
@@ -63,7 +66,7 @@ func (s *Service) fire(ctx context.Context, of *entropy.Schedule, id entropy.Job
 }
 
 // Stands implements cron.Jobs.
-func (p cronPort) Stands(ctx context.Context, s *entropy.Schedule, id entropy.JobID) (exists, ended bool, err error) {
+func (p cronPort) Stands(ctx context.Context, s *schedules.Schedule, id entropy.JobID) (exists, ended bool, err error) {
 	if len(s.Action) == 0 {
 		at, err := p.s.cfg.Jobs.Standings(ctx, []entropy.JobID{id})
 		return at[id].State != "", at[id].State.Terminal(), err
@@ -77,11 +80,11 @@ func (p cronPort) Stands(ctx context.Context, s *entropy.Schedule, id entropy.Jo
 
 // unfinished returns a job or an action of a schedule that has not ended, or "". It searches by label, so it also finds
 // retries, and the jobs of a deleted schedule with the same name and tenant.
-func (p cronPort) unfinished(ctx context.Context, s *entropy.Schedule) (entropy.JobID, error) {
+func (p cronPort) unfinished(ctx context.Context, s *schedules.Schedule) (entropy.JobID, error) {
 	if len(s.Action) > 0 {
-		return p.unfinishedAction(ctx, entropy.Entity(entropy.KindSchedule, s.Name))
+		return p.unfinishedAction(ctx, core.Entity(schedules.KindSchedule, s.Name))
 	}
-	page, err := p.s.cfg.Jobs.Journal.Jobs(ctx, entropy.JobFilter{Labels: map[string]string{entropy.LabelSchedule: s.Name}, Tenant: s.Tenant(),
+	page, err := p.s.cfg.Jobs.Journal.Jobs(ctx, entropy.JobFilter{Labels: map[string]string{schedules.LabelSchedule: s.Name}, Tenant: s.Tenant(),
 		States: slices.DeleteFunc(slices.Clone(entropy.States), entropy.State.Terminal), Limit: 1})
 	if err != nil || len(page.Jobs) == 0 {
 		return "", err
@@ -92,7 +95,7 @@ func (p cronPort) unfinished(ctx context.Context, s *entropy.Schedule) (entropy.
 // unfinishedAction returns an action of a schedule that has not ended, or "". An action that fired automatically has
 // the schedule as its principal. One that was fired manually has it as its correlation ID.
 func (p cronPort) unfinishedAction(ctx context.Context, schedule string) (entropy.JobID, error) {
-	f := entropy.ActionFilter{States: slices.DeleteFunc(slices.Clone(entropy.ActionStates), entropy.ActionState.Terminal)}
+	f := entropy.ActionFilter{States: slices.DeleteFunc(slices.Clone(actions.ActionStates), actions.ActionState.Terminal)}
 	for a, err := range pages.Actions(ctx, p.s.cfg.Actions.Actions, f) {
 		if err != nil {
 			return "", err

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/schedules"
 )
 
 // A schedule's name is unique within its tenant. The first schedule with a name is stored under NAME, and other
@@ -19,29 +21,29 @@ func noSchedule(name string) error {
 
 // unchanged reports whether the two arguments are states of the same schedule: it has not been deleted, or deleted and
 // recreated, since it was looked up.
-func unchanged(current, found *entropy.Schedule) bool {
+func unchanged(current, found *schedules.Schedule) bool {
 	return current != nil && !current.Deleted && current.Born == found.Born
 }
 
 // schedule returns the schedule of an entity name, deleted or not, or CodeNotFound.
-func (s *Service) schedule(ctx context.Context, entityName string) (*entropy.Schedule, error) {
-	d, err := s.cfg.Jobs.Journal.Document(ctx, entropy.Entity(entropy.KindSchedule, entityName))
+func (s *Service) schedule(ctx context.Context, entityName string) (*schedules.Schedule, error) {
+	d, err := s.cfg.Jobs.Journal.Document(ctx, core.Entity(schedules.KindSchedule, entityName))
 	if entropy.ErrorCode(err) == entropy.CodeNotFound {
 		return nil, noSchedule(entityName)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return d.(*entropy.Schedule), nil
+	return d.(*schedules.Schedule), nil
 }
 
 // findSchedule resolves NAME or TENANT/NAME to a schedule. qualified is set if the caller used the second form.
 // If no live schedule matches, it may return a deleted one, so that a repeated deletion is recognized.
-func (s *Service) findSchedule(ctx context.Context, name string) (found *entropy.Schedule, qualified string, err error) {
-	if err := entropy.ValidateScheduleName(name); err != nil {
+func (s *Service) findSchedule(ctx context.Context, name string) (found *schedules.Schedule, qualified string, err error) {
+	if err := schedules.ValidateScheduleName(name); err != nil {
 		return nil, "", err
 	}
-	within := entropy.PrincipalFrom(ctx).Within()
+	within := core.PrincipalFrom(ctx).Within()
 	tenant, short, ok := strings.Cut(name, "/")
 	switch {
 	case ok && within != "" && tenant != within:
@@ -58,8 +60,8 @@ func (s *Service) findSchedule(ctx context.Context, name string) (found *entropy
 }
 
 // tenantSchedule returns a tenant's schedule by name, or else a deleted one that may have belonged to the tenant.
-func (s *Service) tenantSchedule(ctx context.Context, tenant, name string) (*entropy.Schedule, error) {
-	var deleted *entropy.Schedule
+func (s *Service) tenantSchedule(ctx context.Context, tenant, name string) (*schedules.Schedule, error) {
+	var deleted *schedules.Schedule
 	for _, entityName := range []string{tenant + "/" + name, name} {
 		switch x, err := s.schedule(ctx, entityName); {
 		case entropy.ErrorCode(err) == entropy.CodeNotFound:
@@ -79,10 +81,10 @@ func (s *Service) tenantSchedule(ctx context.Context, tenant, name string) (*ent
 
 // onlySchedule looks a name up across all tenants, and fails if it is ambiguous. It falls back to a deleted
 // schedule.
-func (s *Service) onlySchedule(ctx context.Context, name string) (found *entropy.Schedule, err error) {
+func (s *Service) onlySchedule(ctx context.Context, name string) (found *schedules.Schedule, err error) {
 	var living []string
-	err = s.cfg.Jobs.Journal.Documents(ctx, entropy.KindSchedule, func(d entropy.Document) error {
-		switch x := d.(*entropy.Schedule); {
+	err = s.cfg.Jobs.Journal.Documents(ctx, schedules.KindSchedule, func(d core.Document) error {
+		switch x := d.(*schedules.Schedule); {
 		case x.Name != name:
 		case !x.Deleted:
 			found, living = x, append(living, qualifiedName(&x.ScheduleSpec))

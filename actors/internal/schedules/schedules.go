@@ -18,6 +18,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/admission"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -72,8 +74,8 @@ func (s Manager) Stop(host *es.System) { host.Stop(s.cron) }
 // changeSchedule asks the cron actor to change the schedule that the journal stores under name. Repeating an operation
 // changes nothing.
 func (s *Service) changeSchedule(ctx context.Context, name, verb string, op entropy.Operation,
-	decide func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error)) (entropy.ScheduleInfo, error) {
-	record, done, err := s.cfg.Operations.Lookup(ctx, op, verb, entropy.Entity(entropy.KindSchedule, name))
+	decide func(old *schedules.Schedule, principal string, now time.Time) ([]entropy.Event, error)) (entropy.ScheduleInfo, error) {
+	record, done, err := s.cfg.Operations.Lookup(ctx, op, verb, core.Entity(schedules.KindSchedule, name))
 	if err != nil {
 		return entropy.ScheduleInfo{}, err
 	}
@@ -87,8 +89,8 @@ func (s *Service) changeSchedule(ctx context.Context, name, verb string, op entr
 	if done {
 		return current()
 	}
-	principal := entropy.PrincipalFrom(ctx).String()
-	v, err := s.cron.Ask(ctx, &cron.Change{Name: name, Operation: record, Decide: func(old *entropy.Schedule, now time.Time) ([]entropy.Event, error) {
+	principal := core.PrincipalFrom(ctx).String()
+	v, err := s.cron.Ask(ctx, &cron.Change{Name: name, Operation: record, Decide: func(old *schedules.Schedule, now time.Time) ([]entropy.Event, error) {
 		return decide(old, principal, now)
 	}}).Await(ctx)
 	if err != nil {
@@ -97,7 +99,7 @@ func (s *Service) changeSchedule(ctx context.Context, name, verb string, op entr
 		}
 		return entropy.ScheduleInfo{}, err
 	}
-	return v.(*entropy.Schedule).Info(s.cfg.Clock.Now(), 1), nil
+	return v.(*schedules.Schedule).Info(s.cfg.Clock.Now(), 1), nil
 }
 
 // CreateSchedule implements entropy.Service.
@@ -114,12 +116,12 @@ func (s *Service) CreateSchedule(ctx context.Context, spec entropy.ScheduleSpec,
 	if err != nil {
 		return entropy.ScheduleInfo{}, err
 	}
-	return s.changeSchedule(ctx, name, "create", op, func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
+	return s.changeSchedule(ctx, name, "create", op, func(old *schedules.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
 		return spec.CreateAs(name, old, principal, op, now)
 	})
 }
 
-// UpdateSchedule implements entropy.ScheduleUpdater.
+// UpdateSchedule implements schedules.ScheduleUpdater.
 func (s *Service) UpdateSchedule(ctx context.Context, change entropy.ScheduleSpec, op entropy.Operation) (entropy.ScheduleInfo, error) {
 	found, _, err := s.findSchedule(ctx, change.Name)
 	if err != nil {
@@ -134,7 +136,7 @@ func (s *Service) UpdateSchedule(ctx context.Context, change entropy.ScheduleSpe
 			return entropy.ScheduleInfo{}, err
 		}
 	}
-	return s.changeSchedule(ctx, found.EntityName(), "update", op, func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
+	return s.changeSchedule(ctx, found.EntityName(), "update", op, func(old *schedules.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
 		if !unchanged(old, found) {
 			return nil, noSchedule(change.Name)
 		}
@@ -154,7 +156,7 @@ func (s *Service) addRecent(ctx context.Context, info *entropy.ScheduleInfo, n i
 	if len(info.Action) > 0 {
 		a, err := s.cfg.Actions.Action(ctx, entropy.ActionID(info.LastJob))
 		if err == nil {
-			info.Recent = append(info.Recent, entropy.ScheduledJob{ID: info.LastJob, State: entropy.State(a.State),
+			info.Recent = append(info.Recent, schedules.ScheduledJob{ID: info.LastJob, State: entropy.State(a.State),
 				Message: a.Message, CreatedAt: a.CreatedAt, FinishedAt: a.FinishedAt})
 		}
 		if entropy.ErrorCode(err) == entropy.CodeNotFound {
@@ -172,7 +174,7 @@ func (s *Service) addRecent(ctx context.Context, info *entropy.ScheduleInfo, n i
 		}
 		return err
 	}
-	page, err := s.cfg.Jobs.Journal.Jobs(ctx, entropy.JobFilter{Labels: map[string]string{entropy.LabelSchedule: info.Name}, Tenant: info.Tenant(), Limit: n})
+	page, err := s.cfg.Jobs.Journal.Jobs(ctx, entropy.JobFilter{Labels: map[string]string{schedules.LabelSchedule: info.Name}, Tenant: info.Tenant(), Limit: n})
 	for _, j := range page.Jobs {
 		if !j.CreatedAt.Before(info.CreatedAt) { // older jobs belong to a deleted schedule of this name
 			info.AddRecent(j)
@@ -185,8 +187,8 @@ func (s *Service) addRecent(ctx context.Context, info *entropy.ScheduleInfo, n i
 func (s *Service) Schedules(ctx context.Context) ([]entropy.ScheduleInfo, error) {
 	all := []entropy.ScheduleInfo{}
 	now := s.cfg.Clock.Now()
-	err := s.cfg.Jobs.Journal.Documents(ctx, entropy.KindSchedule, func(d entropy.Document) error {
-		if one := d.(*entropy.Schedule); !one.Deleted {
+	err := s.cfg.Jobs.Journal.Documents(ctx, schedules.KindSchedule, func(d core.Document) error {
+		if one := d.(*schedules.Schedule); !one.Deleted {
 			all = append(all, one.Info(now, 1))
 		}
 		return nil
@@ -196,7 +198,7 @@ func (s *Service) Schedules(ctx context.Context) ([]entropy.ScheduleInfo, error)
 		named[all[i].Name]++
 	}
 	for i := range all {
-		if named[all[i].Name] > 1 && entropy.PrincipalFrom(ctx).Within() == "" {
+		if named[all[i].Name] > 1 && core.PrincipalFrom(ctx).Within() == "" {
 			all[i].QualifiedName = qualifiedName(&all[i].ScheduleSpec)
 		}
 		err = cmp.Or(err, s.addRecent(ctx, &all[i], 1))
@@ -213,12 +215,12 @@ func (s *Service) Schedule(ctx context.Context, name string, next int) (entropy.
 		return entropy.ScheduleInfo{}, err
 	case now.Deleted:
 		return entropy.ScheduleInfo{}, noSchedule(name)
-	case next < 0 || next > entropy.MaxUpcoming:
-		return entropy.ScheduleInfo{}, entropy.Errorf(entropy.CodeInvalid, "next is %d; it must be between 0 and %d", next, entropy.MaxUpcoming)
+	case next < 0 || next > schedules.MaxUpcoming:
+		return entropy.ScheduleInfo{}, entropy.Errorf(entropy.CodeInvalid, "next is %d; it must be between 0 and %d", next, schedules.MaxUpcoming)
 	}
 	info := now.Info(s.cfg.Clock.Now(), next)
 	info.QualifiedName = qualified
-	return info, s.addRecent(ctx, &info, entropy.RecentJobs)
+	return info, s.addRecent(ctx, &info, schedules.RecentJobs)
 }
 
 // SetSchedule implements entropy.Service.
@@ -227,15 +229,15 @@ func (s *Service) SetSchedule(ctx context.Context, name string, mode entropy.Sch
 	if err != nil {
 		return entropy.ScheduleInfo{}, err
 	}
-	return s.changeSchedule(ctx, found.EntityName(), string(mode), op, func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
+	return s.changeSchedule(ctx, found.EntityName(), string(mode), op, func(old *schedules.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
 		if !unchanged(old, found) {
 			return nil, noSchedule(name)
 		}
 		events, err := old.Set(mode, principal, op, now)
-		if err != nil || mode != entropy.ScheduleResume || !s.orphaned(old) {
+		if err != nil || mode != schedules.ScheduleResume || !s.orphaned(old) {
 			return events, err
 		}
-		if err := admission.MayTakeOver(entropy.PrincipalFrom(ctx), old); err != nil {
+		if err := admission.MayTakeOver(core.PrincipalFrom(ctx), old); err != nil {
 			return nil, err
 		}
 		return withTakeover(old, events, principal, now)
@@ -243,13 +245,13 @@ func (s *Service) SetSchedule(ctx context.Context, name string, mode entropy.Sch
 }
 
 // orphaned reports whether a schedule's owner may no longer run it.
-func (s *Service) orphaned(x *entropy.Schedule) bool {
+func (s *Service) orphaned(x *schedules.Schedule) bool {
 	_, err := s.cfg.Gate.BeginFiring(x)
 	return err != nil
 }
 
 // withTakeover appends the events that make principal the schedule's owner.
-func withTakeover(old *entropy.Schedule, events []entropy.Event, principal string, now time.Time) ([]entropy.Event, error) {
+func withTakeover(old *schedules.Schedule, events []entropy.Event, principal string, now time.Time) ([]entropy.Event, error) {
 	changed, err := old.Next(events)
 	if err != nil {
 		return nil, err
@@ -267,16 +269,16 @@ func (s *Service) FireSchedule(ctx context.Context, name string, op entropy.Oper
 	}
 	id := entropy.JobID(entropy.NewID())
 	if op.ID != "" {
-		if err := entropy.ValidateID("operation id", op.ID); err != nil {
+		if err := core.ValidateID("operation id", op.ID); err != nil {
 			return entropy.SubmitResult{}, err
 		}
-		id = operation.DerivedID("fire", rights.Scope(entropy.PrincipalFrom(ctx)), now.EntityName(), strconv.FormatUint(now.Born, 10), op.ID)
+		id = operation.DerivedID("fire", rights.Scope(core.PrincipalFrom(ctx)), now.EntityName(), strconv.FormatUint(now.Born, 10), op.ID)
 	}
 	result, err := s.fire(ctx, &now.Schedule, id, nil)
 	if err != nil {
 		return result, err
 	}
-	_, err = s.changeSchedule(ctx, now.EntityName(), "fire", op, func(old *entropy.Schedule, principal string, at time.Time) ([]entropy.Event, error) {
+	_, err = s.changeSchedule(ctx, now.EntityName(), "fire", op, func(old *schedules.Schedule, principal string, at time.Time) ([]entropy.Event, error) {
 		if !unchanged(old, &now.Schedule) {
 			return nil, noSchedule(name)
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Query asks what a queued job waits for, and which jobs have held that for at least Long. Actors in actor slots
@@ -16,8 +17,8 @@ type Query struct {
 
 // Report describes the capacity for which a queued job waits. It names no job of another tenant.
 type Report struct {
-	Hurdle entropy.Hurdle // its Text is "" if the job waits for something other than capacity
-	Advice string         // how to get an actor slot for it, or ""
+	Hurdle jobs.Hurdle // its Text is "" if the job waits for something other than capacity
+	Advice string      // how to get an actor slot for it, or ""
 
 	Actors []entropy.JobID // the named actors of its tenant that hold that capacity, the oldest first
 	Stuck  int             // how many of them have held it for long

@@ -106,7 +106,7 @@ func (read Events) TimerBody(ctx context.Context, j *entropy.Job, name string) (
 }
 
 // timerBody returns the body of a timer that a commit sets, or nil.
-func timerBody(commit *entropy.MailAttrs, name string) json.RawMessage {
+func timerBody(commit *jobs.MailAttrs, name string) json.RawMessage {
 	for _, t := range commit.Turn.Commit.Timers {
 		if t.Name == name {
 			return t.Body

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/turnlog"
 )
@@ -25,14 +26,14 @@ const (
 type Events func(ctx context.Context, id entropy.JobID, first, last uint64) ([]entropy.Event, error)
 
 // Each calls f for the events of one type in a range of versions.
-func (read Events) Each(ctx context.Context, id entropy.JobID, typ string, first, last uint64, f func(version uint64, m *entropy.MailAttrs)) error {
+func (read Events) Each(ctx context.Context, id entropy.JobID, typ string, first, last uint64, f func(version uint64, m *jobs.MailAttrs)) error {
 	events, err := read(ctx, id, first, last)
 	for i := 0; i < len(events) && err == nil; i++ {
 		if events[i].Type != typ {
 			continue
 		}
-		var e entropy.JobEvent
-		if e, err = entropy.DecodeJobEvent(events[i]); err == nil {
+		var e jobs.JobEvent
+		if e, err = jobs.DecodeJobEvent(events[i]); err == nil {
 			f(events[i].Version, e.Attrs.Mail)
 		}
 	}
@@ -40,7 +41,7 @@ func (read Events) Each(ctx context.Context, id entropy.JobID, typ string, first
 }
 
 // Commit returns the commit with the given version.
-func (read Events) Commit(ctx context.Context, id entropy.JobID, version uint64) (entropy.JobEvent, error) {
+func (read Events) Commit(ctx context.Context, id entropy.JobID, version uint64) (jobs.JobEvent, error) {
 	e, err := read.FindCommit(ctx, id, version)
 	if err == nil && e.Type == "" {
 		err = entropy.Errorf(entropy.CodeInternal, "event %d of job %s is missing from the journal", version, id)
@@ -49,12 +50,12 @@ func (read Events) Commit(ctx context.Context, id entropy.JobID, version uint64)
 }
 
 // FindCommit is like Commit, but returns the zero event if a repair of the journal has lost the commit.
-func (read Events) FindCommit(ctx context.Context, id entropy.JobID, version uint64) (entropy.JobEvent, error) {
+func (read Events) FindCommit(ctx context.Context, id entropy.JobID, version uint64) (jobs.JobEvent, error) {
 	events, err := read(ctx, id, version, version)
 	if err != nil || len(events) == 0 || events[0].Type != jobs.JobTurnsCommitted {
-		return entropy.JobEvent{}, err
+		return jobs.JobEvent{}, err
 	}
-	return entropy.DecodeJobEvent(events[0])
+	return jobs.DecodeJobEvent(events[0])
 }
 
 // Box caches the first waiting messages and the state of a named actor. While the actor keeps up with its messages, the
@@ -62,7 +63,7 @@ func (read Events) FindCommit(ctx context.Context, id entropy.JobID, version uin
 type Box struct {
 	job   *entropy.Job
 	read  Events
-	floor uint64 // see entropy.PutMail.Floor
+	floor uint64 // see jobs.PutMail.Floor
 
 	waiting []message       // the first waiting messages, in order
 	state   json.RawMessage // nil if there is none, or if it is not cached
@@ -70,7 +71,7 @@ type Box struct {
 
 // message is a waiting message and the version of its event.
 type message struct {
-	*entropy.MailAttrs
+	*jobs.MailAttrs
 	version uint64
 	lost    bool // a repair of the journal has lost the event; the version is that of an earlier one
 }
@@ -91,11 +92,11 @@ func New(j *entropy.Job, read Events, floor uint64) *Box {
 func (b *Box) Job() *entropy.Job { return b.job }
 
 // Follow advances the box to j, which is the result of applying events to its job.
-func (b *Box) Follow(j *entropy.Job, events []entropy.JobEvent) {
+func (b *Box) Follow(j *entropy.Job, events []jobs.JobEvent) {
 	done, gaps := b.job.Mail().Done, j.ActorRecord().Gaps
 	for i := range events {
 		switch m := events[i].Attrs.Mail; events[i].Type {
-		case entropy.JobMessageReceived:
+		case jobs.JobMessageReceived:
 			next := gaps.Count(m.Number)-gaps.Count(done) == uint64(len(b.waiting))+1
 			if next && len(b.waiting) < 4*batchMessages && j.Mail().Bytes <= batchBytes {
 				b.waiting = append(b.waiting, message{MailAttrs: m, version: b.job.Version + uint64(i) + 1})
@@ -135,12 +136,12 @@ func (b *Box) at(i int) (message, error) {
 	}
 	lostBefore := func(found uint64) {
 		for ; number < found; number = a.Gaps.Next(number) {
-			b.waiting = append(b.waiting, message{&entropy.MailAttrs{Number: number}, version, true})
+			b.waiting = append(b.waiting, message{&jobs.MailAttrs{Number: number}, version, true})
 		}
 	}
 	for first := version + 1; i >= len(b.waiting) && first <= b.job.Version; first += Piece {
 		last := min(first+Piece-1, b.job.Version)
-		if err := b.read.Each(context.Background(), b.job.ID, entropy.JobMessageReceived, first, last, func(v uint64, m *entropy.MailAttrs) {
+		if err := b.read.Each(context.Background(), b.job.ID, jobs.JobMessageReceived, first, last, func(v uint64, m *jobs.MailAttrs) {
 			lostBefore(m.Number)
 			b.waiting, number, version = append(b.waiting, message{m, v, false}), a.Gaps.Next(number), v
 		}); err != nil {
@@ -161,13 +162,13 @@ type Change interface {
 
 // Decision is the result of a [Change].
 type Decision struct {
-	entropy.Decision
-	Operation *entropy.OperationRecord // must be stored in the same transaction as the events
-	Answer    any                      // the answer to send once they are durable
+	jobs.Decision
+	Operation *core.OperationRecord // must be stored in the same transaction as the events
+	Answer    any                   // the answer to send once they are durable
 }
 
 func (d *Decision) add(typ string, now time.Time, a entropy.JobAttrs) {
-	d.Events = append(d.Events, entropy.JobEvent{Type: typ, TS: now, Attrs: a})
+	d.Events = append(d.Events, jobs.JobEvent{Type: typ, TS: now, Attrs: a})
 }
 
 // Peek asks the actor of any job for its *[entropy.Job], after any append that is under way. The State is "" if the job

@@ -31,10 +31,10 @@ type actor struct {
 func newActor(t *testing.T) *actor {
 	a := &actor{t: t, now: time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)}
 	a.box = turnbox.New(&entropy.Job{ID: "a"}, a.read, 0)
-	a.command(entropy.Submit{Spec: entropy.JobSpec{Command: []string{"true"}, Actor: true, Persistent: true, Named: &jobs.ActorName{Kind: "k", Name: "a"}}})
+	a.command(jobs.Submit{Spec: entropy.JobSpec{Command: []string{"true"}, Actor: true, Persistent: true, Named: &jobs.ActorName{Kind: "k", Name: "a"}}})
 	a.put(nil, "0")
-	a.command(entropy.Assign{AssignmentID: attempt, WorkerID: "w", Incarnation: 1, TTL: 1000 * time.Hour})
-	a.command(entropy.Ack{AssignmentID: attempt, WorkerID: "w"})
+	a.command(jobs.Assign{AssignmentID: attempt, WorkerID: "w", Incarnation: 1, TTL: 1000 * time.Hour})
+	a.command(jobs.Ack{AssignmentID: attempt, WorkerID: "w"})
 	a.must(a.commit(nil, jobs.TurnResult{Number: 1}))
 	return a
 }
@@ -53,7 +53,7 @@ func (a *actor) read(_ context.Context, _ entropy.JobID, first, last uint64) ([]
 // restart drops everything that the box has cached.
 func (a *actor) restart() { a.box = turnbox.New(a.box.Job(), a.read, 0) }
 
-func (a *actor) record(events []entropy.JobEvent) {
+func (a *actor) record(events []jobs.JobEvent) {
 	a.t.Helper()
 	next, err := a.box.Job().Next(events)
 	a.must(err)
@@ -66,7 +66,7 @@ func (a *actor) record(events []entropy.JobEvent) {
 	a.box.Follow(next, events)
 }
 
-func (a *actor) command(c entropy.JobCommand) {
+func (a *actor) command(c jobs.JobCommand) {
 	a.t.Helper()
 	d, err := a.box.Job().Decide(c, a.now)
 	a.must(err)
@@ -157,7 +157,7 @@ func (m *boxModel) receive() {
 func (m *boxModel) fireTimers() {
 	m.now = m.now.Add(time.Hour)
 	for range m.timers {
-		m.command(entropy.Wake{})
+		m.command(jobs.Wake{})
 	}
 	m.waiting, m.timers = append(m.waiting, m.timers...), nil
 }
@@ -267,10 +267,10 @@ func TestRejectedSendReturnsAndOutboxIsSettledOnce(t *testing.T) {
 
 func TestMailboxLimits(t *testing.T) {
 	a := newActor(t)
-	a.put(peer, slices.Repeat([]string{"0"}, entropy.MaxMailbox-1)...)
+	a.put(peer, slices.Repeat([]string{"0"}, jobs.MaxMailbox-1)...)
 	a.put(nil, "0")
 	a.want(a.tryPut(nil, "0"), entropy.CodeConflict)
-	a.put(peer, slices.Repeat([]string{"0"}, entropy.MaxMailbox/10)...) // other actors get more room
+	a.put(peer, slices.Repeat([]string{"0"}, jobs.MaxMailbox/10)...) // other actors get more room
 	a.want(a.tryPut(peer, "0"), entropy.CodeConflict)
 	a.put(&turnlog.Origin{Returned: true}, "{}")
 }
@@ -311,9 +311,9 @@ func TestEndedActorRejectsItsMessages(t *testing.T) {
 	if a.must(a.change(turnbox.Drain{})); turnbox.Waiting(a.box.Job()) != 150 {
 		t.Fatal("a running actor was drained")
 	}
-	a.command(entropy.Cancel{})
+	a.command(jobs.Cancel{})
 	a.want(a.tryPut(nil, "0"), entropy.CodeUnavailable)
-	a.command(entropy.Complete{WorkerID: "w", Completion: entropy.Completion{JobID: "a", AssignmentID: attempt, Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonCancel}})
+	a.command(jobs.Complete{WorkerID: "w", Completion: jobs.Completion{JobID: "a", AssignmentID: attempt, Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonCancel}})
 	if err := a.tryPut(nil, "0"); !errors.Is(err, turnbox.ErrEnded) {
 		t.Errorf("a message to an ended actor: %v", err)
 	}
@@ -343,7 +343,7 @@ func TestNormalizeRefusesInvalidCommits(t *testing.T) {
 		"a send needs":           with(jobs.TurnEffect{To: jobs.ActorName{Kind: "k"}, Body: one}),
 		"exactly one of":         with(jobs.TurnEffect{Timer: "t", Cancel: "c"}),
 		"a start needs a spec":   with(jobs.TurnEffect{Start: "c"}),
-		"message must be one":    with(jobs.TurnEffect{Timer: "t", Body: []byte(`"` + strings.Repeat("x", entropy.MaxMailBody) + `"`)}),
+		"message must be one":    with(jobs.TurnEffect{Timer: "t", Body: []byte(`"` + strings.Repeat("x", jobs.MaxMailBody) + `"`)}),
 	} {
 		if _, _, err := turnbox.Normalize(jobs.TurnCommit{Turns: turns, State: one}); err == nil || !strings.Contains(err.Error(), problem) {
 			t.Errorf("%s: %v", problem, err)

@@ -90,13 +90,13 @@ func (Drain) Decide(b *Box, now time.Time) (d Decision, err error) {
 
 // commit returns the attributes of the event for turns that handle the first waiting messages. The new position also
 // covers any void messages that follow them, so the first waiting message is never void.
-func (b *Box) commit(c *jobs.TurnCommit, now time.Time) (*entropy.MailAttrs, error) {
+func (b *Box) commit(c *jobs.TurnCommit, now time.Time) (*jobs.MailAttrs, error) {
 	j, waiting := b.job, Waiting(b.job)
 	if len(c.Turns) > waiting {
 		return nil, entropy.Errorf(entropy.CodeConflict, "the commit has %d turns, but job %s has %d waiting messages", len(c.Turns), j.ID, waiting)
 	}
 	d := &draft{Commit: turnlog.Commit{Inbox: j.ActorRecord().TurnRecord().Inbox, Error: c.Error}, job: j, now: now}
-	event := &entropy.MailAttrs{Number: j.Mail().Done, Turn: &turnlog.Attrs{Commit: &d.Commit}}
+	event := &jobs.MailAttrs{Number: j.Mail().Done, Turn: &turnlog.Attrs{Commit: &d.Commit}}
 	for i := range waiting {
 		m, err := b.at(i)
 		if err != nil {
@@ -132,7 +132,7 @@ func (d *draft) voids(m message) bool {
 }
 
 // ReplyIn returns the reply to a message, if the given commit has it. The commit may be nil.
-func ReplyIn(commit *entropy.MailAttrs, number uint64) (turnlog.Reply, bool) {
+func ReplyIn(commit *jobs.MailAttrs, number uint64) (turnlog.Reply, bool) {
 	if commit != nil {
 		for _, r := range commit.Turn.Commit.Replies {
 			if r.Number == number {

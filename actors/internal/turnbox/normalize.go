@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
@@ -59,8 +60,8 @@ func (n *normalizer) compact(what string, v *json.RawMessage) int {
 	if *v == nil || n.err != nil {
 		return 0
 	}
-	if *v, n.err = entropy.CompactMail(*v); n.err != nil {
-		n.err = entropy.Errorf(entropy.ErrorCode(n.err), "a turn's %s must be one JSON value of at most %d bytes", what, entropy.MaxMailBody)
+	if *v, n.err = jobs.CompactMail(*v); n.err != nil {
+		n.err = entropy.Errorf(entropy.ErrorCode(n.err), "a turn's %s must be one JSON value of at most %d bytes", what, jobs.MaxMailBody)
 	}
 	return len(*v)
 }
@@ -70,7 +71,7 @@ func (n *normalizer) effect(x *jobs.TurnEffect) (size int) {
 	name := func(s string) bool { return s != "" && len(s) <= maxName && utf8.ValidString(s) }
 	if x.To != (jobs.ActorName{}) {
 		targets++
-		n.require(entropy.ValidateID("kind", x.To.Kind) == nil && name(x.To.Name) && x.Body != nil, "a send needs a valid kind, a name of 1 to 256 bytes and a body")
+		n.require(core.ValidateID("kind", x.To.Kind) == nil && name(x.To.Name) && x.Body != nil, "a send needs a valid kind, a name of 1 to 256 bytes and a body")
 	}
 	if x.Timer != "" {
 		targets++
@@ -79,7 +80,7 @@ func (n *normalizer) effect(x *jobs.TurnEffect) (size int) {
 	for _, id := range []entropy.JobID{x.Start, x.Cancel} {
 		if id != "" {
 			targets++
-			n.require(entropy.ValidateID("job id", string(id)) == nil, "a child's ID is not a valid job ID")
+			n.require(core.ValidateID("job id", string(id)) == nil, "a child's ID is not a valid job ID")
 		}
 	}
 	n.require(targets == 1, "an effect needs exactly one of to, timer, start and cancel")
@@ -100,4 +101,4 @@ func escapeHTML(reply json.RawMessage) json.RawMessage {
 }
 
 // cut shortens an error's text, and makes it valid UTF-8.
-func cut(s string) string { return strings.ToValidUTF8(s[:min(len(s), entropy.MaxMessage)], "?") }
+func cut(s string) string { return strings.ToValidUTF8(s[:min(len(s), jobs.MaxMessage)], "?") }

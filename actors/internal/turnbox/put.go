@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/outboxkey"
 	"github.com/entropy-fabric/entropy/internal/format/turnlog"
@@ -28,7 +29,7 @@ type Put struct {
 	Asked     bool            // see jobs.TurnMessage
 	// Key, if it has an ID, is stored with the messages, and the receipt is appended to its Digest. The journal refuses
 	// a key that it already has, whichever job received it.
-	Key entropy.OperationRecord
+	Key core.OperationRecord
 }
 
 // Receipt locates a message.
@@ -68,8 +69,8 @@ func (p *Put) admit(j *entropy.Job) error {
 		return ErrEnded
 	case j.CancelRequested:
 		return entropy.Errorf(entropy.CodeUnavailable, "actor %q is being canceled; the message was not stored", j.Spec.Named)
-	case outside && (waiting >= entropy.MaxMailbox || bytes+int64(len(p.Bodies[0])) > entropy.MaxMailboxBytes),
-		!outside && !p.Origin.Returned && (waiting >= entropy.MaxMailbox*11/10 || bytes >= entropy.MaxMailboxBytes*11/10):
+	case outside && (waiting >= jobs.MaxMailbox || bytes+int64(len(p.Bodies[0])) > jobs.MaxMailboxBytes),
+		!outside && !p.Origin.Returned && (waiting >= jobs.MaxMailbox*11/10 || bytes >= jobs.MaxMailboxBytes*11/10):
 		return entropy.Errorf(entropy.CodeConflict, "the mailbox of actor %q is full: it holds %d messages of %d bytes", j.Spec.Named, waiting, bytes)
 	case outside && outbox >= longOutbox:
 		return entropy.Errorf(entropy.CodeOverloaded, "actor %q has %d sends and children that are not delivered yet", j.Spec.Named, outbox)
@@ -79,16 +80,16 @@ func (p *Put) admit(j *entropy.Job) error {
 
 // receive adds a message to d, which must hold only other messages so far.
 func (b *Box) receive(d *Decision, p *Put, body json.RawMessage, now time.Time) {
-	m := &entropy.MailAttrs{Number: max(b.job.Mail().Last, b.floor) + uint64(len(d.Events)) + 1, Bytes: int64(len(body)), Body: body, From: p.From}
+	m := &jobs.MailAttrs{Number: max(b.job.Mail().Last, b.floor) + uint64(len(d.Events)) + 1, Bytes: int64(len(body)), Body: body, From: p.From}
 	if p.Origin != nil || p.Asked {
 		m.Turn = &turnlog.Attrs{Origin: p.Origin, Asked: p.Asked}
 	}
-	d.add(entropy.JobMessageReceived, now, entropy.JobAttrs{Principal: p.Principal, Mail: m})
+	d.add(jobs.JobMessageReceived, now, entropy.JobAttrs{Principal: p.Principal, Mail: m})
 }
 
 func (b *Box) wake(d *Decision, now time.Time) {
 	if len(d.Events) > 0 && b.job.Sleeping() {
-		d.add(entropy.JobEligible, now, entropy.JobAttrs{})
+		d.add(jobs.JobEligible, now, entropy.JobAttrs{})
 	}
 }
 
@@ -118,7 +119,7 @@ func (s *Settle) Decide(b *Box, now time.Time) (d Decision, err error) {
 	if !slices.ContainsFunc(r.Outbox, delivered) {
 		return d, nil
 	}
-	d.add(jobs.JobEffectsDelivered, now, entropy.JobAttrs{Mail: &entropy.MailAttrs{Turn: &turnlog.Attrs{Delivered: s.Delivered}}})
+	d.add(jobs.JobEffectsDelivered, now, entropy.JobAttrs{Mail: &jobs.MailAttrs{Turn: &turnlog.Attrs{Delivered: s.Delivered}}})
 	if r.Result != nil && len(reported) == 0 && !slices.ContainsFunc(r.Outbox, func(x turnlog.Effect) bool { return !delivered(x) }) {
 		b.wake(&d, now) // a finished actor was only waiting for its outbox, and succeeds with its next attempt
 	}

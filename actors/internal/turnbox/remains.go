@@ -28,7 +28,7 @@ func (k Keep) Decide(b *Box, now time.Time) (d Decision, _ error) {
 	for _, body := range k.Bodies {
 		c.Kept = append(c.Kept, turnlog.Message{Origin: *k.Origin, From: string(k.From), Body: body})
 	}
-	d.add(jobs.JobTurnsCommitted, now, entropy.JobAttrs{Mail: &entropy.MailAttrs{Number: j.Mail().Done, Turn: &turnlog.Attrs{Commit: c}}})
+	d.add(jobs.JobTurnsCommitted, now, entropy.JobAttrs{Mail: &jobs.MailAttrs{Number: j.Mail().Done, Turn: &turnlog.Attrs{Commit: c}}})
 	k.receipt(&d, Receipt{Job: j.ID, Created: j.CreatedAt.UnixMilli(), Number: j.Mail().Done, Version: j.Version + 1})
 	return d, nil
 }
@@ -48,8 +48,8 @@ func (read Events) Remains(ctx context.Context, j *entropy.Job) (r Remains, err 
 	if r, err = read.afterEnd(ctx, j); err != nil {
 		return r, err
 	}
-	commits := map[uint64]*entropy.MailAttrs{}
-	commit := func(version uint64) (*entropy.MailAttrs, error) {
+	commits := map[uint64]*jobs.MailAttrs{}
+	commit := func(version uint64) (*jobs.MailAttrs, error) {
 		if commits[version] == nil {
 			e, err := read.FindCommit(ctx, j.ID, version)
 			if err == nil && e.Type == "" {
@@ -87,7 +87,7 @@ func (read Events) afterEnd(ctx context.Context, j *entropy.Job) (r Remains, _ e
 		if len(events) == 0 {
 			break
 		}
-		e, err := entropy.DecodeJobEvent(events[0])
+		e, err := jobs.DecodeJobEvent(events[0])
 		if err != nil {
 			return r, err
 		}

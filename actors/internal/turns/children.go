@@ -37,7 +37,7 @@ func (r *round) cancelChild(ctx context.Context, id entropy.JobID) error {
 	if err != nil || !r.isChild(child) || child.State.Terminal() {
 		return err
 	}
-	_, err = r.cfg.Jobs.Command(ctx, id, &job.Command{Cmd: entropy.Cancel{Message: "its parent canceled it", Principal: r.principal()}})
+	_, err = r.cfg.Jobs.Command(ctx, id, &job.Command{Cmd: jobs.Cancel{Message: "its parent canceled it", Principal: r.principal()}})
 	if entropy.ErrorCode(err) == entropy.CodeConflict { // it has just ended
 		return nil
 	}

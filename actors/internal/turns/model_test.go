@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -43,7 +44,7 @@ func (m *model) someActor() string { return string(rune('a' + m.rand.IntN(4))) }
 // underFaults repeats an idempotent call while the journal fails some changes, before or after it has written them.
 func (m *model) underFaults(call func() error) {
 	faults, left := rand.New(rand.NewPCG(m.rand.Uint64(), 0)), m.rand.IntN(4)
-	m.SetFault(func(entropy.Change) (bool, error) {
+	m.SetFault(func(core.Change) (bool, error) {
 		if left == 0 || faults.IntN(2) == 0 {
 			return true, nil
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -43,14 +44,14 @@ func (r *rejections) add(actor *entropy.Job, n int, now time.Time) {
 
 // RejectedSends returns a concern for each kind whose actors have rejected a client's send or a timer in the last day.
 // It omits the reasons, which may quote messages. The concerns' jobs are as of the rejection, and must not be modified.
-func (s *Service) RejectedSends() (all []entropy.Concern) {
+func (s *Service) RejectedSends() (all []service.Concern) {
 	r, now := &s.rejections, s.cfg.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.kinds, func(_ string, x rejection) bool { return now.Sub(x.at) > rejectionTTL })
 	for _, key := range slices.Sorted(maps.Keys(r.kinds)) {
 		x := r.kinds[key]
-		all = append(all, entropy.Concern{Kind: entropy.ConcernFailed, Key: "rejected:" + key, Dismissible: true, Job: x.actor.Summary(), Count: 1, At: &x.at,
+		all = append(all, service.Concern{Kind: service.ConcernFailed, Key: "rejected:" + key, Dismissible: true, Job: x.actor.Summary(), Count: 1, At: &x.at,
 			Title:  fmt.Sprintf("actors of kind %s rejected %s, and no sender was told", x.actor.Spec.Named.Kind, human.Count(x.count, "message")),
 			Detail: fmt.Sprintf("see the newest with entropy job %d", x.actor.Number)})
 	}

@@ -8,24 +8,25 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/turnbox"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/turnlog"
 )
 
 // maxSearch bounds the events that are read to find one reply.
-const maxSearch = 10 * entropy.MaxMailbox
+const maxSearch = 10 * jobs.MaxMailbox
 
-// AwaitReply is entropy.ActorService's AwaitReply for the job of a named actor.
-func (m Manager) AwaitReply(ctx context.Context, id entropy.JobID, number uint64, wait time.Duration) (entropy.MailReply, error) {
+// AwaitReply is jobs.ActorService's AwaitReply for the job of a named actor.
+func (m Manager) AwaitReply(ctx context.Context, id entropy.JobID, number uint64, wait time.Duration) (jobs.MailReply, error) {
 	reply, err := m.awaitReply(ctx, turnbox.Receipt{Job: id, Number: number}, wait)
 	if reply.Rejected != "" {
 		err = entropy.Errorf(entropy.CodeConflict, "job %s rejected message %d: %s", id, number, reply.Rejected)
 	}
-	return entropy.MailReply{Body: reply.Body}, err
+	return jobs.MailReply{Body: reply.Body}, err
 }
 
 // awaitReply returns the reply to a message, or the zero reply once wait has elapsed.
 func (s *Service) awaitReply(ctx context.Context, r turnbox.Receipt, wait time.Duration) (turnlog.Reply, error) {
-	limited, cancel := context.WithTimeout(ctx, min(wait, entropy.MaxWait))
+	limited, cancel := context.WithTimeout(ctx, min(wait, service.MaxWait))
 	defer cancel()
 	q := turnbox.Await{Number: r.Number, Created: r.Created, Wait: wait > 0}
 	v, err := ask[any](limited, s, r.Job, q)
@@ -57,7 +58,7 @@ func (s *Service) storedReply(ctx context.Context, j *entropy.Job, r turnbox.Rec
 			last = j.Version - read
 			first = max(last, turnbox.Piece) - turnbox.Piece + 1
 		}
-		err := s.cfg.Events.Each(ctx, j.ID, jobs.JobTurnsCommitted, first, last, func(_ uint64, m *entropy.MailAttrs) {
+		err := s.cfg.Events.Each(ctx, j.ID, jobs.JobTurnsCommitted, first, last, func(_ uint64, m *jobs.MailAttrs) {
 			if found, ok := turnbox.ReplyIn(m, r.Number); ok {
 				reply = found
 			}

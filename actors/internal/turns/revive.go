@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/kinds"
 	"github.com/entropy-fabric/entropy/actors/internal/turnbox"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -21,7 +22,7 @@ var errUnsettled = errors.New("the cancellation is not complete")
 // Revive brings back a canceled named actor. It returns the ID of a new job that has the old job's state and timers, and
 // the messages that nobody else could be told of. The caller must be allowed to see the old job.
 func (m Manager) Revive(ctx context.Context, old *entropy.Job, dryRun bool) (entropy.JobID, error) {
-	if who := entropy.PrincipalFrom(ctx); who.Role == entropy.RoleJob {
+	if who := core.PrincipalFrom(ctx); who.Role == core.RoleJob {
 		return "", entropy.Errorf(entropy.CodeForbidden, "permission denied: the token of job %s cannot retry jobs", who.Name)
 	}
 	if _, err := m.cfg.Kinds.Tenant(ctx, old.TenantName()); err != nil {
@@ -52,7 +53,7 @@ func finished(j *entropy.Job) error {
 func (s *Service) reviveSettled(ctx context.Context, old *entropy.Job, dryRun bool) (entropy.JobID, error) {
 	done := func() {}
 	defer func() { done() }()
-	return s.cfg.Kinds.Revive(ctx, kinds.Revival{Old: old, DryRun: dryRun, Resume: func() (entropy.JobCommand, error) {
+	return s.cfg.Kinds.Revive(ctx, kinds.Revival{Old: old, DryRun: dryRun, Resume: func() (jobs.JobCommand, error) {
 		r, err := s.remains(ctx, old.ID)
 		if err == nil {
 			err = s.cfg.Room(ctx, r.Size())

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/turnbox"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/outboxkey"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
@@ -30,7 +31,7 @@ const (
 type round struct {
 	*Service
 	from    *entropy.Job
-	commits map[uint64]func() (entropy.JobEvent, error) // by version; each reads its event once
+	commits map[uint64]func() (jobs.JobEvent, error) // by version; each reads its event once
 
 	mu      sync.Mutex
 	settled turnbox.Settle
@@ -44,7 +45,7 @@ func (s *Service) runRound(id entropy.JobID, ended []entropy.JobID, allChildren 
 	if err != nil {
 		return false, err
 	}
-	r := &round{Service: s, from: j, commits: map[uint64]func() (entropy.JobEvent, error){}}
+	r := &round{Service: s, from: j, commits: map[uint64]func() (jobs.JobEvent, error){}}
 	lanes := r.plan(ctx)
 	jobdir.Parallel(len(lanes), func(i int) { r.runLane(ctx, lanes[i]) })
 	if len(r.settled.Delivered) > 0 {
@@ -72,7 +73,7 @@ func (r *round) plan(ctx context.Context) (lanes [][]turnlog.Effect) {
 			index[e.To], lanes = i, append(lanes, nil)
 		}
 		if lanes[i] = append(lanes[i], e); r.commits[e.ID.Version] == nil {
-			r.commits[e.ID.Version] = sync.OnceValues(func() (entropy.JobEvent, error) { return r.cfg.Events.FindCommit(ctx, r.from.ID, e.ID.Version) })
+			r.commits[e.ID.Version] = sync.OnceValues(func() (jobs.JobEvent, error) { return r.cfg.Events.FindCommit(ctx, r.from.ID, e.ID.Version) })
 		}
 		if n++; n == roundEffects {
 			break
@@ -143,7 +144,7 @@ func (r *round) reportLost(ctx context.Context, e *turnlog.Effect) (*jobs.ChildE
 }
 
 // sendOn delivers messages, or returns them if their recipient cannot exist. Both use the same key, so only one can happen.
-func (r *round) sendOn(ctx context.Context, d *turnbox.Delivery, key entropy.OperationRecord) error {
+func (r *round) sendOn(ctx context.Context, d *turnbox.Delivery, key core.OperationRecord) error {
 	from, name := r.from, *r.from.Spec.Named
 	var refusal error
 	put := r.message(d, key, turnlog.Origin{Kind: name.Kind, Name: name.Name})
@@ -168,7 +169,7 @@ func (r *round) sendOn(ctx context.Context, d *turnbox.Delivery, key entropy.Ope
 	return r.sendBack(ctx, back, key)
 }
 
-func (r *round) sendBack(ctx context.Context, d *turnbox.Delivery, key entropy.OperationRecord) error {
+func (r *round) sendBack(ctx context.Context, d *turnbox.Delivery, key core.OperationRecord) error {
 	return r.putOwn(ctx, r.message(d, key, turnlog.Origin{Returned: true}), d.To, d.Return)
 }
 
@@ -206,11 +207,11 @@ func (r *round) putOwn(ctx context.Context, put *turnbox.Put, to jobs.ActorName,
 	return err
 }
 
-func (r *round) message(d *turnbox.Delivery, key entropy.OperationRecord, o turnlog.Origin) *turnbox.Put {
+func (r *round) message(d *turnbox.Delivery, key core.OperationRecord, o turnlog.Origin) *turnbox.Put {
 	return &turnbox.Put{Bodies: d.Bodies, From: r.from.ID, Principal: r.principal(), Origin: &o, Key: key}
 }
 
-func (r *round) principal() string { return entropy.Entity(entropy.KindJob, string(r.from.ID)) }
+func (r *round) principal() string { return core.Entity(entropy.KindJob, string(r.from.ID)) }
 
 // refused reports whether an error is a verdict of admission, and not a fault that may pass.
 func refused(err error) bool {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/turnbox"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/outboxkey"
 	"github.com/entropy-fabric/entropy/internal/rights"
@@ -31,7 +32,7 @@ func (s *Service) SendNamed(ctx context.Context, m jobs.NamedMessage) (_ jobs.Na
 // Receipt returns the receipt of the message that the caller has stored with out.Key, or the zero receipt. If out.Wait
 // is set, it includes a reply that exists already. It neither stores nor waits.
 func (m Manager) Receipt(ctx context.Context, out jobs.NamedMessage) (jobs.NamedReceipt, error) {
-	key := callerKey(entropy.PrincipalFrom(ctx), &out, nil)
+	key := callerKey(core.PrincipalFrom(ctx), &out, nil)
 	stored, err := m.cfg.Operations.Journal.Operation(ctx, key.Principal, key.ID)
 	if err != nil || stored == nil {
 		return jobs.NamedReceipt{}, err
@@ -44,14 +45,14 @@ func (m Manager) Receipt(ctx context.Context, out jobs.NamedMessage) (jobs.Named
 	return jobs.NamedReceipt{JobID: r.Job, Number: r.Number, Reply: reply.Body, Rejected: reply.Rejected}, err
 }
 
-// Send is entropy.ActorService's Send for the job of a named actor.
-func (m Manager) Send(ctx context.Context, to entropy.JobID, out entropy.Outgoing) (entropy.Sent, error) {
+// Send is jobs.ActorService's Send for the job of a named actor.
+func (m Manager) Send(ctx context.Context, to entropy.JobID, out jobs.Outgoing) (jobs.Sent, error) {
 	j, err := ask[*entropy.Job](ctx, m.Service, to, turnbox.Await{})
 	if err != nil {
-		return entropy.Sent{}, err
+		return jobs.Sent{}, err
 	}
 	if out.Delay > 0 {
-		return entropy.Sent{}, entropy.Errorf(entropy.CodeInvalid, "job %s is a named actor, which takes no delayed messages; its turns can set timers", to)
+		return jobs.Sent{}, entropy.Errorf(entropy.CodeInvalid, "job %s is a named actor, which takes no delayed messages; its turns can set timers", to)
 	}
 	r, created, err := m.send(ctx, &jobs.NamedMessage{Tenant: j.TenantName(), To: *j.Spec.Named, Body: out.Body, Key: out.Key}, func() (entropy.JobID, error) {
 		j, err := m.peek(ctx, to)
@@ -61,23 +62,23 @@ func (m Manager) Send(ctx context.Context, to entropy.JobID, out entropy.Outgoin
 		return to, err
 	})
 	if err == nil && (r.Job != to || r.Created != j.CreatedAt.UnixMilli()) {
-		return entropy.Sent{}, entropy.Errorf(entropy.CodeConflict, "the key %.80q was already used for another job of actor %q", out.Key, j.Spec.Named)
+		return jobs.Sent{}, entropy.Errorf(entropy.CodeConflict, "the key %.80q was already used for another job of actor %q", out.Key, j.Spec.Named)
 	}
-	return entropy.Sent{Number: r.Number, Created: created}, err
+	return jobs.Sent{Number: r.Number, Created: created}, err
 }
 
 // send stores a caller's message in the job that find returns. It reports false for a repeat.
 func (s *Service) send(ctx context.Context, m *jobs.NamedMessage, find func() (entropy.JobID, error)) (turnbox.Receipt, bool, error) {
-	body, err := entropy.CompactMail(m.Body)
-	if err == nil && len(m.Key) > entropy.MaxMailKey {
-		err = entropy.Errorf(entropy.CodeInvalid, "the key has %d bytes, at most %d are allowed", len(m.Key), entropy.MaxMailKey)
+	body, err := jobs.CompactMail(m.Body)
+	if err == nil && len(m.Key) > jobs.MaxMailKey {
+		err = entropy.Errorf(entropy.CodeInvalid, "the key has %d bytes, at most %d are allowed", len(m.Key), jobs.MaxMailKey)
 	}
 	if err := cmp.Or(CheckCaller(ctx), err); err != nil {
 		return turnbox.Receipt{}, false, err
 	}
-	who := entropy.PrincipalFrom(ctx)
+	who := core.PrincipalFrom(ctx)
 	put := &turnbox.Put{Bodies: []json.RawMessage{body}, Principal: who.String(), Asked: m.Wait > 0}
-	if who.Role == entropy.RoleJob {
+	if who.Role == core.RoleJob {
 		put.From = entropy.JobID(who.Name)
 	}
 	if m.Key != "" {
@@ -88,9 +89,9 @@ func (s *Service) send(ctx context.Context, m *jobs.NamedMessage, find func() (e
 
 // callerKey returns the record of a message's key. The key comes first, because generated keys ascend, and their rows
 // then share a page.
-func callerKey(who entropy.Principal, m *jobs.NamedMessage, body json.RawMessage) entropy.OperationRecord {
+func callerKey(who core.Principal, m *jobs.NamedMessage, body json.RawMessage) core.OperationRecord {
 	scope := rights.Scope(who) + "\x00" + m.Tenant + "\x00" + m.To.Kind + "\x00" + m.To.Name
-	return entropy.OperationRecord{Principal: outboxkey.CallerPrincipal, ID: m.Key + hash([]byte(scope)), Digest: hash(body)}
+	return core.OperationRecord{Principal: outboxkey.CallerPrincipal, ID: m.Key + hash([]byte(scope)), Digest: hash(body)}
 }
 
 func hash(b []byte) string {
@@ -149,7 +150,7 @@ func (s *Service) store(ctx context.Context, put *turnbox.Put, find func() (entr
 }
 
 // lookup returns the receipt that is stored under a key.
-func (s *Service) lookup(ctx context.Context, key *entropy.OperationRecord) (r turnbox.Receipt, found bool, err error) {
+func (s *Service) lookup(ctx context.Context, key *core.OperationRecord) (r turnbox.Receipt, found bool, err error) {
 	if key.ID == "" {
 		return r, false, nil
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/internal/testing/turnlab"
@@ -32,7 +33,7 @@ func started(l *turnlab.Lab, name string) *turnlab.Attempt {
 
 func TestKeysBelongToASenderAndARecipient(t *testing.T) {
 	withKind(t, func(l *turnlab.Lab) {
-		ann, ben := l.AddUser("ann", entropy.RoleOperator, ""), l.AddUser("ben", entropy.RoleOperator, "")
+		ann, ben := l.AddUser("ann", core.RoleOperator, ""), l.AddUser("ben", core.RoleOperator, "")
 		for i, c := range []struct {
 			who           context.Context
 			to, key, body string
@@ -46,8 +47,8 @@ func TestKeysBelongToASenderAndARecipient(t *testing.T) {
 			{ann, "b", "key", `{"n":2}`, 1, ""},
 			{ann, "a", "", `1`, 3, ""},
 			{ann, "a", "", `1`, 4, ""},
-			{ann, "a", strings.Repeat("k", entropy.MaxMailKey+1), `1`, 0, entropy.CodeInvalid},
-			{ann, "a", "", `"` + strings.Repeat("x", entropy.MaxMailBody) + `"`, 0, entropy.CodeTooLarge},
+			{ann, "a", strings.Repeat("k", jobs.MaxMailKey+1), `1`, 0, entropy.CodeInvalid},
+			{ann, "a", "", `"` + strings.Repeat("x", jobs.MaxMailBody) + `"`, 0, entropy.CodeTooLarge},
 			{ann, "a", "", `{`, 0, entropy.CodeInvalid},
 		} {
 			r, err := l.SendNamed(c.who, jobs.NamedMessage{To: named(c.to), Key: c.key, Body: []byte(c.body)})
@@ -86,7 +87,7 @@ func TestOnlyTheRunningAttemptCommits(t *testing.T) {
 func TestRedeliveryStartsNoSecondChild(t *testing.T) {
 	withKind(t, func(l *turnlab.Lab) {
 		parent := started(l, "a")
-		l.SetFault(func(c entropy.Change) (bool, error) {
+		l.SetFault(func(c core.Change) (bool, error) {
 			if slices.ContainsFunc(c.Events, func(e entropy.Event) bool { return e.Type == jobs.JobEffectsDelivered }) {
 				return false, entropy.Errorf(entropy.CodeUnavailable, "not written")
 			}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -72,7 +73,7 @@ func (s *stalls) resting(id entropy.JobID) map[string]bool {
 
 // Alarms returns an alarm for each tenant with stalled outboxes, or only for the given one. They omit the actors' names,
 // because alarms are sent to notification targets.
-func (m Manager) Alarms(tenant string) (all []entropy.Alarm) {
+func (m Manager) Alarms(tenant string) (all []service.Alarm) {
 	m.stalls.mu.Lock()
 	defer m.stalls.mu.Unlock()
 	senders, other := map[string][]entropy.JobID{}, map[string]bool{}

@@ -72,7 +72,7 @@ func canReuse(spec entropy.JobSpec) bool {
 
 // SlowStarts returns a concern for each kind that was found in the last day to spend most of its time starting, and that
 // still does not reuse its interpreters. The concerns' jobs must not be modified.
-func (s *Service) SlowStarts() (all []entropy.Concern) {
+func (s *Service) SlowStarts() (all []service.Concern) {
 	kinds, _ := s.cfg.Kinds.Kinds(context.Background(), "") // without a principal, it cannot fail
 	s.starts.mu.Lock()
 	defer s.starts.mu.Unlock()
@@ -83,7 +83,7 @@ func (s *Service) SlowStarts() (all []entropy.Concern) {
 		if x.actor == nil || k.Spec.Pool != nil || k.Spec.Handler != "" || s.cfg.Now().Sub(x.at) > startAdviceTTL {
 			continue
 		}
-		all = append(all, entropy.Concern{Kind: service.ConcernStarting, Key: "starting:" + key, Dismissible: true, Job: x.actor.Summary(), Count: 1, At: &x.at,
+		all = append(all, service.Concern{Kind: service.ConcernStarting, Key: "starting:" + key, Dismissible: true, Job: x.actor.Summary(), Count: 1, At: &x.at,
 			Title:  fmt.Sprintf("actors of kind %s spend most of their time starting their program", k.Name),
 			Detail: "to keep Python running between wakes, define the kind with reuse=True"})
 	}

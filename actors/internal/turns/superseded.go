@@ -7,6 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/actorslots"
 )
 
@@ -53,7 +54,7 @@ func (s *Service) stopIfStalled(c *es.Context, id entropy.JobID) {
 	}
 	c.After(retryInterval, checkSuperseded(id))
 	c.Go(func() any {
-		stop := entropy.Requeue{Message: "because its start was stalled, and its kind has a new definition"}
+		stop := jobs.Requeue{Message: "because its start was stalled, and its kind has a new definition"}
 		if _, err := s.cfg.Jobs.Command(context.Background(), id, &job.Command{Cmd: stop}); err != nil && entropy.ErrorCode(err) != entropy.CodeConflict {
 			s.cfg.Logger.Warn("cannot stop a stalled actor; retrying later", "job", id, "error", err)
 		}

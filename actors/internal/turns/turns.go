@@ -19,6 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/internal/shortage"
 	"github.com/entropy-fabric/entropy/actors/internal/turnbox"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/actorid"
 	"github.com/entropy-fabric/entropy/internal/pages"
@@ -60,7 +61,7 @@ func New(cfg Config) Manager { return Manager{&Service{cfg: cfg}} }
 
 // Load finds the named actors that hold a slot or wait for one.
 func (m Manager) Load(ctx context.Context) error {
-	all, err := m.cfg.Kinds.Kinds(entropy.WithPrincipal(ctx, entropy.Principal{}), "")
+	all, err := m.cfg.Kinds.Kinds(core.WithPrincipal(ctx, core.Principal{}), "")
 	for i := range all {
 		awake := entropy.JobFilter{Tenant: all[i].Tenant, Labels: map[string]string{jobs.LabelKind: all[i].Name},
 			States: []entropy.State{entropy.Pending, entropy.Assigned, entropy.Running}}
@@ -138,7 +139,7 @@ func OnlyTurns(id entropy.JobID) error {
 
 // CheckCaller returns [OnlyTurns] if the caller is a named actor.
 func CheckCaller(ctx context.Context) error {
-	if who := entropy.PrincipalFrom(ctx); who.Role == entropy.RoleJob && actorid.Reserved(entropy.JobID(who.Name)) {
+	if who := core.PrincipalFrom(ctx); who.Role == core.RoleJob && actorid.Reserved(entropy.JobID(who.Name)) {
 		return OnlyTurns(entropy.JobID(who.Name))
 	}
 	return nil

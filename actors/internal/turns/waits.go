@@ -13,6 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/shortage"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -58,7 +60,7 @@ func byWait(a, b *waiter) int {
 
 // WaitAlarms returns an alarm for each kind whose actors have long waited for capacity, in one tenant or, if that is "", in
 // all. Alarms are sent to notification targets, so they give only the numbers of jobs, and only those of the kind's tenant.
-func (m Manager) WaitAlarms(ctx context.Context, tenant string) (all []entropy.Alarm) {
+func (m Manager) WaitAlarms(ctx context.Context, tenant string) (all []service.Alarm) {
 	late := m.slots.overdue(tenant)
 	for _, b := range late[:min(len(late), maxWaitingKinds)] {
 		j := b.first.job
@@ -116,7 +118,7 @@ func (m Manager) ExplainWait(ctx context.Context, j *entropy.Job, x *entropy.Exp
 		return err
 	}
 	if h, hint := m.slots.trouble(j, m.cfg.Now(), actorName); h.Text != "" && short.Hurdle.Text != "" {
-		others := slices.DeleteFunc(x.Causes, func(c entropy.Hurdle) bool { return c.Code == planner.Busy || c.Code == planner.Turn })
+		others := slices.DeleteFunc(x.Causes, func(c jobs.Hurdle) bool { return c.Code == planner.Busy || c.Code == planner.Turn })
 		x.Causes, x.Notes = slices.Insert(others, 0, h), append(slices.Clip(x.Notes), hint)
 		return nil
 	}

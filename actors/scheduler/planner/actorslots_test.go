@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/actorslots"
 )
 
 // setActorSlots changes a worker's number of actor slots.
-func (l *lab) setActorSlots(id entropy.WorkerID, n int) *entropy.Worker {
+func (l *lab) setActorSlots(id entropy.WorkerID, n int) *jobs.Worker {
 	w := *l.p.workers[id].worker
 	w.Labels = maps.Clone(w.Labels)
 	w.Labels[actorslots.Label] = strconv.Itoa(n)
@@ -98,13 +100,13 @@ func TestActorMovesToAFreedActorSlot(t *testing.T) {
 func TestActorSlotKeepsLimits(t *testing.T) {
 	for name, c := range map[string]struct {
 		policy entropy.Policy
-		worker func(*entropy.Worker)
+		worker func(*jobs.Worker)
 	}{
-		"tenant":    {policy: entropy.Policy{Tenants: map[string]entropy.TenantPolicy{entropy.DefaultTenant: {MaxRunning: 2}}}},
-		"slots":     {policy: entropy.Policy{Tenants: map[string]entropy.TenantPolicy{entropy.DefaultTenant: {MaxSlots: 2}}}},
-		"queue":     {policy: entropy.Policy{Queues: map[string]entropy.QueuePolicy{entropy.DefaultQueue: {MaxRunning: 2}}}},
-		"drain":     {worker: func(w *entropy.Worker) { w.Draining = true }},
-		"probation": {worker: func(w *entropy.Worker) { w.Probation = 1 }},
+		"tenant":    {policy: entropy.Policy{Tenants: map[string]service.TenantPolicy{jobs.DefaultTenant: {MaxRunning: 2}}}},
+		"slots":     {policy: entropy.Policy{Tenants: map[string]service.TenantPolicy{jobs.DefaultTenant: {MaxSlots: 2}}}},
+		"queue":     {policy: entropy.Policy{Queues: map[string]service.QueuePolicy{jobs.DefaultQueue: {MaxRunning: 2}}}},
+		"drain":     {worker: func(w *jobs.Worker) { w.Draining = true }},
+		"probation": {worker: func(w *jobs.Worker) { w.Probation = 1 }},
 	} {
 		l := fullLab(t, c.policy)
 		if w := *l.p.workers["w"].worker; c.worker != nil {
@@ -120,7 +122,7 @@ func TestActorSlotKeepsLimits(t *testing.T) {
 func TestGateIgnoresActorSlots(t *testing.T) {
 	l := fullLab(t, entropy.Policy{})
 	l.stop("a")
-	l.p.SetPolicy(&entropy.Policy{Gates: []entropy.Gate{{Slots: 1, Priority: 50}}}, l.now)
+	l.p.SetPolicy(&entropy.Policy{Gates: []service.Gate{{Slots: 1, Priority: 50}}}, l.now)
 	l.submit("x", time.Hour, namedActor)
 	l.submit("y", time.Hour, namedActor)
 	l.wantHurdle("x", "nothing is blocking it", "")
@@ -137,7 +139,7 @@ func TestActorSlotIsFilledBeforeAnUrgentQueue(t *testing.T) {
 		maxRunning int
 		mem        entropy.Amount
 	}{{"x urgent", 0, 1}, {"urgent", 2, 1}, {"urgent", 0, 60}} {
-		l := fullLab(t, entropy.Policy{Queues: map[string]entropy.QueuePolicy{entropy.DefaultQueue: {MaxRunning: c.maxRunning}}})
+		l := fullLab(t, entropy.Policy{Queues: map[string]service.QueuePolicy{jobs.DefaultQueue: {MaxRunning: c.maxRunning}}})
 		l.stop("a")
 		l.submit("urgent", time.Hour, entropy.JobSpec{Priority: 9, Resources: entropy.Resources{"mem": 60}})
 		l.submit("x", time.Hour, actorWith(func(s *entropy.JobSpec) { s.Resources = entropy.Resources{"mem": c.mem} }))
@@ -162,7 +164,7 @@ func TestActorSlotIsNotLent(t *testing.T) {
 	l.wantClaim("w", 1, "x")
 	l.p.SetLending("x", true)
 	l.submit("child", time.Hour, entropy.JobSpec{})
-	l.change("child", func(j *entropy.Job) { j.Lineage = &entropy.Lineage{Ancestors: []entropy.JobID{"x"}} })
+	l.change("child", func(j *entropy.Job) { j.Lineage = &jobs.Lineage{Ancestors: []entropy.JobID{"x"}} })
 	l.wantClaim("w", 1, "")
 	l.stop("a")
 	l.wantClaim("w", 1, "child")
@@ -172,7 +174,7 @@ func TestActorSlotBesideAReservation(t *testing.T) {
 	for name, spec := range map[string]entropy.JobSpec{"large": {}, "wide": {Nodes: &entropy.Nodes{Most: 1}}} {
 		l := fullLab(t, entropy.Policy{})
 		w := l.setActorSlots("w", 1)
-		w.Labels[entropy.LabelNodes] = "yes"
+		w.Labels[jobs.LabelNodes] = "yes"
 		l.p.SetWorker(w)
 		spec.Tenant, spec.Resources = "other", entropy.Resources{"cpu": 2 * entropy.Unit, "mem": 90}
 		l.submit(name, time.Hour, spec)
@@ -240,7 +242,7 @@ func TestShortageNamesOnlyOwnJobs(t *testing.T) {
 // In random runs, actors fill their own slots first, no slot is used twice, and none that a queued job could use stays free.
 func TestActorSlotsAtRandom(t *testing.T) {
 	for seed := range uint64(40) {
-		r, l := rng(seed), newLab(t, entropy.Policy{Gates: []entropy.Gate{{Slots: 1, Priority: 5}}})
+		r, l := rng(seed), newLab(t, entropy.Policy{Gates: []service.Gate{{Slots: 1, Priority: 5}}})
 		l.worker("w", 3, nil)
 		var ids []entropy.JobID
 		for step := range 200 {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
@@ -47,7 +48,7 @@ func avoidedBy(j *entropy.Job) []entropy.WorkerID {
 	workers := j.FailedOn()
 	for i := range j.Attempts {
 		t := &j.Attempts[i] // only the message tells which member of a multi-node job was refused
-		if name, _, refused := reasons.AccountRefused.Cut(t.Message); refused && t.End == entropy.EndReleased {
+		if name, _, refused := reasons.AccountRefused.Cut(t.Message); refused && t.End == jobs.EndReleased {
 			workers = append(workers, entropy.WorkerID(name))
 		}
 	}
@@ -110,7 +111,7 @@ func (n *node) holds(g *group) bool {
 // neither, because it is held and keeps retrying.
 func needsSecondWorker(j *entropy.Job) bool {
 	return j.ActorRecord().Stateful && !j.Spec.Persistent &&
-		j.Failures+1 >= cmp.Or(j.Spec.Retry.MaxAttempts, entropy.DefaultMaxAttempts) && len(j.FailedOn()) == 1
+		j.Failures+1 >= cmp.Or(j.Spec.Retry.MaxAttempts, jobs.DefaultMaxAttempts) && len(j.FailedOn()) == 1
 }
 
 // prefersOther reports whether the retry e, having failed on worker n, should keep waiting for another worker. It
@@ -127,7 +128,7 @@ func (p *Planner) prefersOther(n *node, e entry) bool {
 	}
 	if g.patient && waited < secondWorkerWait.Seconds() {
 		return slices.ContainsFunc(p.nodes, func(o *node) bool { // wait even for a worker that is drained, unfit or restarting
-			present := o.worker.State == entropy.WorkerAlive || p.now-o.absent < secondWorkerWait.Seconds()
+			present := o.worker.State == jobs.WorkerAlive || p.now-o.absent < secondWorkerWait.Seconds()
 			return o != n && present && o.able.has(g.index) && o.suspicion(g) == nil
 		})
 	}
@@ -202,7 +203,7 @@ const renewingText = "after an upgrade or a change of settings, %s takes no new 
 // withheld adds the reason why a worker with room does not get the job, and reports whether there is one.
 func (x *explainer) withheld(n *node) bool {
 	code, w := x.p.withheld(n, x.e, x.now), n.worker
-	if code == "" || slices.ContainsFunc(x.hurdles, func(h entropy.Hurdle) bool { return h.Code == code }) {
+	if code == "" || slices.ContainsFunc(x.hurdles, func(h jobs.Hurdle) bool { return h.Code == code }) {
 		return code != ""
 	}
 	switch resume := "entropy worker resume " + string(w.ID); code {
@@ -214,7 +215,7 @@ func (x *explainer) withheld(n *node) bool {
 		x.add(code, "entropy workers --gpus", "other programs use the free GPU of worker %s, and another worker has an idle one", w.ID)
 	case SlowWorker:
 		x.add(code, resume, "worker %s has room but is slow, so a faster worker will finish it sooner: %s",
-			w.ID, w.Restricted(entropy.RestrictSlow, x.g.tenant.name).Reason)
+			w.ID, w.Restricted(jobs.RestrictSlow, x.g.tenant.name).Reason)
 	default:
 		if x.g.patient {
 			x.add(code, "", "it has failed only on worker %s, so its last attempt waits up to %.0f minutes for another worker, "+

@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
@@ -26,23 +27,23 @@ func newYard(t *testing.T, workers ...entropy.WorkerID) *yard {
 	y := &yard{T: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), jobs: map[entropy.JobID]*entropy.Job{}}
 	y.Planner = planner.New(new(entropy.Policy), y.now)
 	for _, w := range workers {
-		y.SetWorker(&entropy.Worker{ID: w, State: entropy.WorkerAlive, Slots: 1, Labels: map[string]string{entropy.LabelActors: "yes"}})
+		y.SetWorker(&jobs.Worker{ID: w, State: jobs.WorkerAlive, Slots: 1, Labels: map[string]string{jobs.LabelActors: "yes"}})
 	}
 	return y
 }
 
 func (y *yard) restrict(w entropy.WorkerID, r entropy.Restriction) {
-	r.Tenant = entropy.DefaultTenant
-	y.SetWorker(&entropy.Worker{ID: w, State: entropy.WorkerAlive, Slots: 2, Restrictions: []entropy.Restriction{r}})
+	r.Tenant = jobs.DefaultTenant
+	y.SetWorker(&jobs.Worker{ID: w, State: jobs.WorkerAlive, Slots: 2, Restrictions: []entropy.Restriction{r}})
 }
 
 // suspect marks a worker as one on which jobs keep failing, without keeping new jobs off it. The control plane does
 // that when automatic remedies are disabled.
 func (y *yard) suspect(w entropy.WorkerID) {
-	y.SetBrakes(&brake.Set{Advisory: true, Brakes: []brake.Brake{{Worker: w, Tenant: entropy.DefaultTenant}}})
+	y.SetBrakes(&brake.Set{Advisory: true, Brakes: []brake.Brake{{Worker: w, Tenant: jobs.DefaultTenant}}})
 }
 
-func (y *yard) do(j *entropy.Job, c entropy.JobCommand) {
+func (y *yard) do(j *entropy.Job, c jobs.JobCommand) {
 	y.Helper()
 	d, err := j.Decide(c, y.now)
 	if err == nil {
@@ -57,7 +58,7 @@ func (y *yard) do(j *entropy.Job, c entropy.JobCommand) {
 
 func (y *yard) submit(n int, s entropy.JobSpec) {
 	for s.Command = []string{"x"}; n > 0; n-- {
-		y.do(&entropy.Job{ID: entropy.JobID(fmt.Sprintf("j%03d", len(y.jobs)))}, entropy.Submit{Spec: s, SpecHash: "h"})
+		y.do(&entropy.Job{ID: entropy.JobID(fmt.Sprintf("j%03d", len(y.jobs)))}, jobs.Submit{Spec: s, SpecHash: "h"})
 	}
 }
 
@@ -65,8 +66,8 @@ func (y *yard) submit(n int, s entropy.JobSpec) {
 func (y *yard) claim(w entropy.WorkerID) entropy.JobID {
 	for _, c := range y.Pick(w, 1, y.now) {
 		id := entropy.AssignmentID(entropy.NewID())
-		y.do(y.jobs[c.ID], entropy.Assign{AssignmentID: id, WorkerID: w, Incarnation: 1, TTL: time.Minute})
-		y.do(y.jobs[c.ID], entropy.Ack{AssignmentID: id, WorkerID: w})
+		y.do(y.jobs[c.ID], jobs.Assign{AssignmentID: id, WorkerID: w, Incarnation: 1, TTL: time.Minute})
+		y.do(y.jobs[c.ID], jobs.Ack{AssignmentID: id, WorkerID: w})
 		return c.ID
 	}
 	return ""
@@ -75,9 +76,9 @@ func (y *yard) claim(w entropy.WorkerID) entropy.JobID {
 // fail fails a running job, and requeues it.
 func (y *yard) fail(id entropy.JobID) {
 	l := y.jobs[id].Lease
-	y.do(y.jobs[id], entropy.Complete{WorkerID: l.WorkerID, Completion: entropy.Completion{JobID: id, AssignmentID: l.AssignmentID, Outcome: entropy.OutcomeFailed}})
+	y.do(y.jobs[id], jobs.Complete{WorkerID: l.WorkerID, Completion: jobs.Completion{JobID: id, AssignmentID: l.AssignmentID, Outcome: jobs.OutcomeFailed}})
 	y.now = y.now.Add(2 * time.Second)
-	y.do(y.jobs[id], entropy.Wake{})
+	y.do(y.jobs[id], jobs.Wake{})
 }
 
 func (y *yard) gets(w entropy.WorkerID, want bool, when string) {
@@ -116,7 +117,7 @@ func TestExplainsHowLongABrakeHoldsARetry(t *testing.T) {
 	y.claim("busy")
 	id := y.claim("a")
 	y.fail(id)
-	y.SetBrakes(&brake.Set{Brakes: []brake.Brake{{Worker: "a", Tenant: entropy.DefaultTenant}}})
+	y.SetBrakes(&brake.Set{Brakes: []brake.Brake{{Worker: "a", Tenant: jobs.DefaultTenant}}})
 	y.now = y.now.Add(time.Minute)
 	if hurdles, _ := y.Explain(id, y.now); !strings.Contains(fmt.Sprint(hurdles), "it gets this retry in 9m") {
 		t.Errorf("explained as %v", hurdles)
@@ -139,7 +140,7 @@ func TestAnActorTriesASecondWorkerBeforeItRejectsAMessage(t *testing.T) {
 		y.claim("busy")
 		y.submit(1, entropy.JobSpec{Actor: true})
 		id := y.claim("a")
-		y.do(y.jobs[id], entropy.ReadMail{AssignmentID: y.jobs[id].Lease.AssignmentID, State: true})
+		y.do(y.jobs[id], jobs.ReadMail{AssignmentID: y.jobs[id].Lease.AssignmentID, State: true})
 		y.fail(id)
 		y.now = y.now.Add(planner.RetryWait)
 		y.gets(c.second, true, name+", the second attempt")
@@ -157,14 +158,14 @@ func (y *yard) failTwice(s entropy.JobSpec) {
 		y.now = y.now.Add(planner.RetryWait)
 		id := y.claim("a")
 		if s.Actor {
-			y.do(y.jobs[id], entropy.ReadMail{AssignmentID: y.jobs[id].Lease.AssignmentID, State: true})
+			y.do(y.jobs[id], jobs.ReadMail{AssignmentID: y.jobs[id].Lease.AssignmentID, State: true})
 		}
 		y.fail(id)
 	}
 }
 
-func actorWorker(id entropy.WorkerID) *entropy.Worker {
-	return &entropy.Worker{ID: id, State: entropy.WorkerAlive, Slots: 1, Labels: map[string]string{entropy.LabelActors: "yes"}}
+func actorWorker(id entropy.WorkerID) *jobs.Worker {
+	return &jobs.Worker{ID: id, State: jobs.WorkerAlive, Slots: 1, Labels: map[string]string{jobs.LabelActors: "yes"}}
 }
 
 func (y *yard) drain(id entropy.WorkerID) {
@@ -175,13 +176,13 @@ func (y *yard) drain(id entropy.WorkerID) {
 
 func (y *yard) lose(id entropy.WorkerID) {
 	w := actorWorker(id)
-	w.State = entropy.WorkerLost
+	w.State = jobs.WorkerLost
 	y.SetWorker(w)
 }
 
 func (y *yard) quarantine(id entropy.WorkerID) {
 	w := actorWorker(id)
-	w.Restrictions = []entropy.Restriction{{Kind: entropy.RestrictQuarantined, Tenant: entropy.DefaultTenant, Until: y.now}}
+	w.Restrictions = []entropy.Restriction{{Kind: jobs.RestrictQuarantined, Tenant: jobs.DefaultTenant, Until: y.now}}
 	y.SetWorker(w)
 }
 
@@ -236,8 +237,8 @@ func TestAnActorWaitsForADrainedSecondWorker(t *testing.T) {
 func TestExplainNamesADrainedWorkerBesideAQuarantinedOne(t *testing.T) {
 	y := newYard(t, "bad", "good")
 	y.submit(1, entropy.JobSpec{})
-	y.restrict("bad", entropy.Restriction{Kind: entropy.RestrictQuarantined, Until: y.now.Add(time.Minute)})
-	y.SetWorker(&entropy.Worker{ID: "good", State: entropy.WorkerAlive, Slots: 1, Draining: true})
+	y.restrict("bad", entropy.Restriction{Kind: jobs.RestrictQuarantined, Until: y.now.Add(time.Minute)})
+	y.SetWorker(&jobs.Worker{ID: "good", State: jobs.WorkerAlive, Slots: 1, Draining: true})
 	hurdles, _ := y.Explain("j000", y.now)
 	if len(hurdles) != 2 || hurdles[1].Fix != "entropy worker resume good" {
 		t.Fatalf("explained as %v", hurdles)
@@ -260,14 +261,14 @@ func TestAMultiNodeRetryAvoidsAWorkerOnlyIfOthersSuffice(t *testing.T) {
 		y := newYard(t)
 		var ready []planner.Ready
 		for _, w := range append([]entropy.WorkerID{"bad"}, c.others...) {
-			y.SetWorker(&entropy.Worker{ID: w, State: entropy.WorkerAlive, Slots: 1, Labels: map[string]string{entropy.LabelNodes: "yes"}})
+			y.SetWorker(&jobs.Worker{ID: w, State: jobs.WorkerAlive, Slots: 1, Labels: map[string]string{jobs.LabelNodes: "yes"}})
 			ready = append(ready, planner.Ready{Worker: w, Want: 1})
 		}
 		y.submit(1, entropy.JobSpec{Name: "train", Nodes: &entropy.Nodes{Most: 2}})
 		j := *y.jobs["j000"]
-		j.ID, j.Attempts = "retry", []entropy.Attempt{{End: entropy.EndFailed, Members: []entropy.JobMember{
-			{WorkerID: "b", End: entropy.EndPreempted, EndedAt: &y.now}, {WorkerID: "bad", End: entropy.EndFailed, EndedAt: &y.now}}}}
-		if y.do(y.jobs["j000"], entropy.Cancel{}); c.occupant != "" {
+		j.ID, j.Attempts = "retry", []entropy.Attempt{{End: jobs.EndFailed, Members: []jobs.JobMember{
+			{WorkerID: "b", End: jobs.EndPreempted, EndedAt: &y.now}, {WorkerID: "bad", End: jobs.EndFailed, EndedAt: &y.now}}}}
+		if y.do(y.jobs["j000"], jobs.Cancel{}); c.occupant != "" {
 			y.submit(1, entropy.JobSpec{Name: c.occupant})
 			y.gets("b", true, name)
 		}
@@ -320,7 +321,7 @@ func TestALongWaitDoesNotBlockTheRetriesOfOtherWork(t *testing.T) {
 
 func TestAQuarantineHoldsForOneTenantAndSparesTheLastWorker(t *testing.T) {
 	y := newYard(t, "good")
-	y.restrict("bad", entropy.Restriction{Kind: entropy.RestrictQuarantined, Until: y.now.Add(time.Minute)})
+	y.restrict("bad", entropy.Restriction{Kind: jobs.RestrictQuarantined, Until: y.now.Add(time.Minute)})
 	y.submit(3, entropy.JobSpec{})
 	y.gets("bad", false, "during the pause")
 	y.submit(1, entropy.JobSpec{Tenant: "other"})
@@ -329,25 +330,25 @@ func TestAQuarantineHoldsForOneTenantAndSparesTheLastWorker(t *testing.T) {
 	y.gets("bad", true, "on probation")
 
 	y = newYard(t, "good")
-	y.restrict("bad", entropy.Restriction{Kind: entropy.RestrictQuarantined, Until: y.now})
+	y.restrict("bad", entropy.Restriction{Kind: jobs.RestrictQuarantined, Until: y.now})
 	y.submit(1, entropy.JobSpec{Retry: entropy.RetryPolicy{NoRetry: true}})
 	y.gets("bad", false, "a job without retries as a trial")
 	y.submit(2, entropy.JobSpec{})
 	y.gets("bad", true, "one trial")
 	y.gets("bad", false, "a second trial at once")
-	y.SetWorker(&entropy.Worker{ID: "good", State: entropy.WorkerLost, Slots: 1})
+	y.SetWorker(&jobs.Worker{ID: "good", State: jobs.WorkerLost, Slots: 1})
 	y.gets("bad", true, "as the last worker")
 
 	y = newYard(t, "good")
-	y.restrict("bad", entropy.Restriction{Kind: entropy.RestrictQuarantined, Until: y.now.Add(time.Hour)})
-	y.submit(1, entropy.JobSpec{Require: map[string]string{entropy.LabelWorker: "bad"}})
+	y.restrict("bad", entropy.Restriction{Kind: jobs.RestrictQuarantined, Until: y.now.Add(time.Hour)})
+	y.submit(1, entropy.JobSpec{Require: map[string]string{jobs.LabelWorker: "bad"}})
 	y.gets("bad", true, "a job that no other worker can run")
 }
 
 func TestASlowWorkerDoesNotGetTheLastJobs(t *testing.T) {
 	slow := func(queued int, busyWith string) *yard {
 		y := newYard(t, "fast")
-		y.restrict("slow", entropy.Restriction{Kind: entropy.RestrictSlow, Until: y.now.Add(24 * time.Hour), Slowdown: 5, Takes: entropy.Duration(time.Minute)})
+		y.restrict("slow", entropy.Restriction{Kind: jobs.RestrictSlow, Until: y.now.Add(24 * time.Hour), Slowdown: 5, Takes: entropy.Duration(time.Minute)})
 		y.submit(1, entropy.JobSpec{Name: busyWith})
 		y.claim("fast")
 		y.submit(queued, entropy.JobSpec{Name: "sweep"})
@@ -364,8 +365,8 @@ func TestAJobAvoidsAWorkerThatRefusedItsAccount(t *testing.T) {
 		y := newYard(t, "a", "b")
 		y.submit(1, entropy.JobSpec{})
 		j := y.jobs["j000"]
-		y.do(j, entropy.Assign{AssignmentID: "refused", WorkerID: "a", TTL: time.Minute})
-		y.do(y.jobs[j.ID], entropy.GiveBack{AssignmentID: "refused", WorkerID: "a", Cause: entropy.CauseTransient, Message: message})
+		y.do(j, jobs.Assign{AssignmentID: "refused", WorkerID: "a", TTL: time.Minute})
+		y.do(y.jobs[j.ID], jobs.GiveBack{AssignmentID: "refused", WorkerID: "a", Cause: jobs.CauseTransient, Message: message})
 		y.gets("a", again, message)
 		y.gets("b", !again, message)
 	}

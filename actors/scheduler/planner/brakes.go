@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 )
 
@@ -61,7 +62,7 @@ func (p *Planner) attachBrakes(n *node) {
 		}
 	}
 	for _, r := range n.worker.Restrictions {
-		if r.Kind == entropy.RestrictQuarantined && !slices.ContainsFunc(n.brakes, func(b *brake.Brake) bool { return b.Quarantined && b.Tenant == r.Tenant }) {
+		if r.Kind == jobs.RestrictQuarantined && !slices.ContainsFunc(n.brakes, func(b *brake.Brake) bool { return b.Quarantined && b.Tenant == r.Tenant }) {
 			n.brakes = append(n.brakes, &brake.Brake{Worker: n.worker.ID, Tenant: r.Tenant, Until: r.Until, FragileUntil: r.Until.Add(spareFragile),
 				Quarantined: true, Reason: r.Reason})
 		}
@@ -148,7 +149,7 @@ func (p *Planner) brakeOn(n *node, g *group) *brake.Brake {
 	}
 	others, worse := 0, 0
 	for _, o := range p.nodes {
-		if o == n || o.worker.State != entropy.WorkerAlive || !o.able.has(g.index) {
+		if o == n || o.worker.State != jobs.WorkerAlive || !o.able.has(g.index) {
 			continue
 		}
 		others++
@@ -181,7 +182,7 @@ func (n *node) bypasses(b *brake.Brake, g *group) bool {
 
 // soundGPUs is like pickGPUs, but chooses a GPU on which such jobs keep failing only if the job does not fit on the
 // others.
-func (p *Planner) soundGPUs(n *node, g *group, nd *need) []entropy.GPUShare {
+func (p *Planner) soundGPUs(n *node, g *group, nd *need) []jobs.GPUShare {
 	if b := p.brakeOn(n, g); b != nil && nd.gpu > 0 && n.without(b).hasGPU(nd) {
 		n = n.without(b)
 	}
@@ -225,7 +226,7 @@ func (p *Planner) retrySpared(b *brake.Brake, e entry) time.Duration {
 // probing reports whether the worker is already running a probe: a job that brake b let through after its pause, to
 // test the worker. A parent job does not count as the probe for its children, because it may be waiting for them.
 func (n *node) probing(b *brake.Brake, g *group) bool {
-	held := func(s entropy.GPUShare) bool { return slices.Contains(b.GPUs, s.Index) }
+	held := func(s jobs.GPUShare) bool { return slices.Contains(b.GPUs, s.Index) }
 	for _, l := range n.leases {
 		if l.tenant == g.tenant && l.level.depth >= g.name.level.depth && !l.since.Before(b.Until) && b.Covers(l.brakeKey, len(l.gpus) > 0) &&
 			(b.GPUs == nil || slices.ContainsFunc(l.gpus, held)) {
@@ -237,7 +238,7 @@ func (n *node) probing(b *brake.Brake, g *group) bool {
 
 // slowFor returns the restriction that marks worker n as slow for the group's kind of job, or nil if there is none.
 func (p *Planner) slowFor(n *node, g *group) *entropy.Restriction {
-	r := n.worker.Restricted(entropy.RestrictSlow, g.tenant.name)
+	r := n.worker.Restricted(jobs.RestrictSlow, g.tenant.name)
 	if r != nil && p.brakes.set != nil && slices.ContainsFunc(p.brakes.set.Slow, func(s brake.Slow) bool {
 		return s.Worker == n.worker.ID && s.Tenant == g.tenant.name && !s.Works.Has(g.name.class.Work)
 	}) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 )
 
@@ -13,7 +14,7 @@ import (
 func (y *yard) brake(work string, workers ...entropy.WorkerID) {
 	set := new(brake.Set)
 	for _, w := range workers {
-		set.Brakes = append(set.Brakes, brake.Brake{Worker: w, Tenant: entropy.DefaultTenant, User: brake.Hash(""),
+		set.Brakes = append(set.Brakes, brake.Brake{Worker: w, Tenant: jobs.DefaultTenant, User: brake.Hash(""),
 			Works: brake.Scope{Only: []brake.ID{brake.Hash(work)}}, Until: y.now.Add(time.Minute), FragileUntil: y.now.Add(time.Hour)})
 	}
 	y.SetBrakes(set)
@@ -28,7 +29,7 @@ func TestABrakeRecallsGrants(t *testing.T) {
 		t.Errorf("recalled %v", got)
 	}
 	for _, c := range grants {
-		if y.end(c.ID, entropy.OutcomeSucceeded, time.Millisecond); len(y.serve("a")) > 0 {
+		if y.end(c.ID, jobs.OutcomeSucceeded, time.Millisecond); len(y.serve("a")) > 0 {
 			t.Fatal("it got a job during the pause")
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // aheadLab returns a lab with one single-slot worker, w1. Job "a" is running on it, w1 has prefetched jobs "b" and "c",
@@ -36,7 +38,7 @@ func (l *lab) succeed(ended entropy.JobID, m Earmark) bool {
 	_, ok := l.p.Confirm("w1", entropy.Held{JobID: m.ID, AssignmentID: m.Assignment}, l.now)
 	if ok {
 		l.change(m.ID, func(j *entropy.Job) {
-			j.State, j.Lease = entropy.Running, &entropy.Lease{AssignmentID: m.Assignment, WorkerID: "w1", Acked: true, GrantedAt: l.now}
+			j.State, j.Lease = entropy.Running, &jobs.Lease{AssignmentID: m.Assignment, WorkerID: "w1", Acked: true, GrantedAt: l.now}
 		})
 	}
 	return ok
@@ -78,10 +80,10 @@ func TestEarmarkGivesWay(t *testing.T) {
 		"expired":  {func(l *lab) { l.now = l.now.Add(EarmarkTTL) }, []string{"b"}},
 		"unsuited": {func(l *lab) { l.p.Unsuited("w1", l.now) }, []string{"b"}},
 		"paused queue": {func(l *lab) {
-			l.p.SetPolicy(&entropy.Policy{Queues: map[string]entropy.QueuePolicy{l.jobs["b"].QueueName(): {Paused: true}}}, l.now)
+			l.p.SetPolicy(&entropy.Policy{Queues: map[string]service.QueuePolicy{l.jobs["b"].QueueName(): {Paused: true}}}, l.now)
 		}, nil},
 		"drained": {func(l *lab) {
-			l.p.SetWorker(&entropy.Worker{ID: "w1", State: entropy.WorkerAlive, Slots: 1, Draining: true})
+			l.p.SetWorker(&jobs.Worker{ID: "w1", State: jobs.WorkerAlive, Slots: 1, Draining: true})
 		}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -128,9 +130,9 @@ func TestWhatIsNeverEarmarked(t *testing.T) {
 // that delay.
 func TestEarmarksLeaveRoomBelowLimits(t *testing.T) {
 	for name, policy := range map[string]entropy.Policy{
-		"queue":        {Queues: map[string]entropy.QueuePolicy{"q": {MaxRunning: 6}}},
-		"tenant jobs":  {Tenants: map[string]entropy.TenantPolicy{"t": {MaxRunning: 6}}},
-		"tenant slots": {Tenants: map[string]entropy.TenantPolicy{"t": {MaxSlots: 6}}},
+		"queue":        {Queues: map[string]service.QueuePolicy{"q": {MaxRunning: 6}}},
+		"tenant jobs":  {Tenants: map[string]service.TenantPolicy{"t": {MaxRunning: 6}}},
+		"tenant slots": {Tenants: map[string]service.TenantPolicy{"t": {MaxSlots: 6}}},
 	} {
 		l := newLab(t, policy)
 		l.worker("w1", 2, nil)

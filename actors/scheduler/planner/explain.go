@@ -45,7 +45,7 @@ const maxCounted = 10_000
 
 // Explain returns the reasons why a queued job is not running, the most important first. The second result is true if
 // the current fleet could never run the job. For a job that is not queued, Explain returns no reasons.
-func (p *Planner) Explain(id entropy.JobID, now time.Time) (hurdles []entropy.Hurdle, never bool) {
+func (p *Planner) Explain(id entropy.JobID, now time.Time) (hurdles []jobs.Hurdle, never bool) {
 	e := p.queued.get(id)
 	if !e.exists() {
 		return nil, false
@@ -64,7 +64,7 @@ func (p *Planner) Explain(id entropy.JobID, now time.Time) (hurdles []entropy.Hu
 	}
 	x.policies()
 	x.key()
-	if x.room(); slices.ContainsFunc(x.hurdles, func(h entropy.Hurdle) bool { return h.Code == Busy }) {
+	if x.room(); slices.ContainsFunc(x.hurdles, func(h jobs.Hurdle) bool { return h.Code == Busy }) {
 		x.tooOld()
 		x.unfit()
 		x.allMissingGPUs()
@@ -83,11 +83,11 @@ type explainer struct {
 	now         time.Time
 	able        []*node // workers that could run the job if they were idle
 	schedulable []*node // the schedulable ones among them
-	hurdles     []entropy.Hurdle
+	hurdles     []jobs.Hurdle
 }
 
 func (x *explainer) add(code, fix, format string, args ...any) {
-	x.hurdles = append(x.hurdles, entropy.Hurdle{Code: code, Text: fmt.Sprintf(format, args...), Fix: fix})
+	x.hurdles = append(x.hurdles, jobs.Hurdle{Code: code, Text: fmt.Sprintf(format, args...), Fix: fix})
 }
 
 func (x *explainer) nodes() []*node {
@@ -148,17 +148,17 @@ func (x *explainer) tooOld() {
 
 // lackingFeatures maps each feature label to the explanation given when no worker has it.
 var lackingFeatures = map[string]string{
-	entropy.LabelTrees: "no worker's release supports projects, large input directories, --setup or --input-from; " +
+	jobs.LabelTrees: "no worker's release supports projects, large input directories, --setup or --input-from; " +
 		"upgrade a worker, and let its running jobs finish",
-	entropy.LabelConsole: "no worker's release supports attaching a client to a job; upgrade a worker, or use entropy submit",
-	entropy.LabelNodes:   "no worker's release supports multi-node jobs; upgrade the workers",
-	entropy.LabelSignals: "no worker can tell a job when to save; upgrade a worker, and let its running jobs finish",
-	entropy.LabelSecrets: "no worker's release supports secrets; upgrade a worker",
-	entropy.LabelBatch:   "no worker's release supports sbatch jobs; upgrade a worker, and let its running jobs finish",
-	jobs.LabelHere:       "no worker's release supports --here, or a setup with npm, setup.py or extras; upgrade a worker, and let its running jobs finish",
-	jobs.LabelPools:      "no worker's release supports pool(reuse=True); upgrade a worker, and let its running jobs finish",
-	jobs.LabelReuse:      "no worker's release supports kinds with reuse=True; upgrade a worker, and let its running jobs finish",
-	entropy.LabelActors:  "no worker's release supports actors; upgrade a worker, and let its running jobs finish",
+	jobs.LabelConsole: "no worker's release supports attaching a client to a job; upgrade a worker, or use entropy submit",
+	jobs.LabelNodes:   "no worker's release supports multi-node jobs; upgrade the workers",
+	jobs.LabelSignals: "no worker can tell a job when to save; upgrade a worker, and let its running jobs finish",
+	jobs.LabelSecrets: "no worker's release supports secrets; upgrade a worker",
+	jobs.LabelBatch:   "no worker's release supports sbatch jobs; upgrade a worker, and let its running jobs finish",
+	jobs.LabelHere:    "no worker's release supports --here, or a setup with npm, setup.py or extras; upgrade a worker, and let its running jobs finish",
+	jobs.LabelPools:   "no worker's release supports pool(reuse=True); upgrade a worker, and let its running jobs finish",
+	jobs.LabelReuse:   "no worker's release supports kinds with reuse=True; upgrade a worker, and let its running jobs finish",
+	jobs.LabelActors:  "no worker's release supports actors; upgrade a worker, and let its running jobs finish",
 }
 
 // missing explains each label or resource in n that no worker has. n is one of the job's alternative sets of
@@ -172,10 +172,10 @@ func (x *explainer) missing(n *need, all []*node) {
 	for _, k := range slices.Sorted(maps.Keys(n.Require)) {
 		label := k + "=" + n.Require[k]
 		if !slices.ContainsFunc(all, func(o *node) bool { return o.worker.Carries(map[string]string{k: n.Require[k]}) }) {
-			if lacking = true; k == entropy.ResourceGPU && vanished {
+			if lacking = true; k == jobs.ResourceGPU && vanished {
 				continue
 			}
-			if k == entropy.LabelWorker {
+			if k == jobs.LabelWorker {
 				x.add(NoLabel, "entropy workers", "%sit must run on worker %s, but no worker has that name", which, n.Require[k])
 				continue
 			}
@@ -196,7 +196,7 @@ func (x *explainer) missing(n *need, all []*node) {
 		x.add(NoMatch, "entropy workers", "%sno single worker has all of the required labels (%s)", which, labels(n.Require))
 	}
 	for _, name := range slices.Sorted(maps.Keys(n.Resources)) {
-		if name != entropy.ResourceGPU || !x.noGPU(which, n, matching) && !vanished {
+		if name != jobs.ResourceGPU || !x.noGPU(which, n, matching) && !vanished {
 			x.tooLarge(which, name, n.Resources[name], matching)
 		}
 	}
@@ -215,7 +215,7 @@ func (x *explainer) tooLarge(which, name string, want entropy.Amount, matching [
 	case len(matching) == 0 || most >= want:
 	case most == 0:
 		x.add(TooLarge, "entropy worker --resource "+name+"="+want.String(), "%sit requests %s %s, but no matching worker has any", which, name, want)
-	case name == entropy.ResourceMemory: // a worker that offered more than it has would not help
+	case name == jobs.ResourceMemory: // a worker that offered more than it has would not help
 		has := int64(most / entropy.Unit)
 		x.add(TooLarge, fmt.Sprintf("%s%s --mem %dMi", reasons.EditCommand, x.e.id(), max(has>>20, 1)),
 			"%sit requests %s of memory, but the largest worker has only %s (%s)", which, human.Size(int64(want/entropy.Unit)), human.Size(has), who)
@@ -239,7 +239,7 @@ func (x *explainer) excluded(all []*node) {
 		x.add(NoMatch, "entropy workers", "no single worker meets all of its requirements")
 		return
 	}
-	if x.g.spec.Needs()[0].Require[entropy.LabelBatch] != "" {
+	if x.g.spec.Needs()[0].Require[jobs.LabelBatch] != "" {
 		x.add(ExcludedByAll, "entropy workers",
 			"every matching worker (%s) is named in --exclude, does not share the job's directory, or has refused or failed the job", human.Some(names, 3))
 		return
@@ -267,7 +267,7 @@ func (x *explainer) noneSchedulable() bool {
 // unfit adds a hurdle for the first worker that could run the job but reports itself unfit.
 func (x *explainer) unfit() {
 	for _, n := range x.able {
-		if w := n.worker; w.State == entropy.WorkerAlive && w.Unfit != "" {
+		if w := n.worker; w.State == jobs.WorkerAlive && w.Unfit != "" {
 			x.add(NoneSchedulable, "", "worker %s could run it but is unfit: %s", w.ID, w.Unfit)
 			return
 		}
@@ -281,9 +281,9 @@ func (x *explainer) absent() (why []string, fix string) {
 		switch {
 		case w.Schedulable():
 			continue
-		case w.State == entropy.WorkerLost:
+		case w.State == jobs.WorkerLost:
 			why = append(why, string(w.ID)+" is lost")
-		case w.State == entropy.WorkerLeft:
+		case w.State == jobs.WorkerLeft:
 			why = append(why, string(w.ID)+" has left")
 		case w.Unfit != "":
 			why = append(why, string(w.ID)+" is unfit"+human.InBrackets(w.Unfit))
@@ -294,7 +294,7 @@ func (x *explainer) absent() (why []string, fix string) {
 		default:
 			why = append(why, string(w.ID)+" is draining")
 		}
-		if fix == "" && w.State == entropy.WorkerAlive && w.Evacuating == "" && w.Unfit == "" {
+		if fix == "" && w.State == jobs.WorkerAlive && w.Evacuating == "" && w.Unfit == "" {
 			fix = "entropy worker resume " + string(w.ID)
 		}
 	}
@@ -433,7 +433,7 @@ func (x *explainer) prioritize() string {
 	if most := x.g.tenant.policy.MaxPriority; most != nil {
 		needed = min(needed, int64(*most))
 	}
-	if needed = min(needed, entropy.MaxPriority); needed <= level {
+	if needed = min(needed, jobs.MaxPriority); needed <= level {
 		return ""
 	}
 	return fmt.Sprintf("entropy prioritize --priority %d %s", needed, x.e.id())
@@ -523,7 +523,7 @@ func (n *need) String() string {
 	}
 	resources := maps.Clone(n.Resources)
 	if which := n.describeGPU(); which != "" {
-		delete(resources, entropy.ResourceGPU)
+		delete(resources, jobs.ResourceGPU)
 		parts = append(parts, n.gpu.String()+" GPU "+which)
 	}
 	if len(resources) > 0 {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/shortage"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/actorslots"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -67,9 +68,9 @@ func (p *Planner) Shortage(id entropy.JobID, long time.Duration, now time.Time) 
 	case Busy:
 		s.Hurdle.Fix = "" // a higher priority frees nothing
 	case Reserved: // these two texts can name other tenants and their jobs
-		s.Hurdle = entropy.Hurdle{Code: Busy, Text: "the free capacity is reserved for a job that has waited longer"}
+		s.Hurdle = jobs.Hurdle{Code: Busy, Text: "the free capacity is reserved for a job that has waited longer"}
 	case Turn:
-		s.Hurdle = entropy.Hurdle{Code: Busy, Text: "other jobs are ahead of it"}
+		s.Hurdle = jobs.Hurdle{Code: Busy, Text: "other jobs are ahead of it"}
 	default:
 		return shortage.Report{}
 	}

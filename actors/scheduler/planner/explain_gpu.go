@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -49,7 +50,7 @@ func (x *explainer) noGPU(which string, n *need, matching []*node) bool {
 	case len(there) == 0:
 		return false
 	case most >= n.gpu:
-	case n.describeGPU() == "" && !slices.ContainsFunc(matching, func(o *node) bool { return o.worker.Resources[entropy.ResourceGPU] >= n.gpu }):
+	case n.describeGPU() == "" && !slices.ContainsFunc(matching, func(o *node) bool { return o.worker.Resources[jobs.ResourceGPU] >= n.gpu }):
 		return false
 	case n.describeGPU() == "":
 		x.add(TooLarge, "entropy workers --gpus", "%sit requests %s GPUs, but the most that any worker offers to one job is %s (%s)", which, n.gpu, most, who)
@@ -64,7 +65,7 @@ func (x *explainer) noGPU(which string, n *need, matching []*node) bool {
 }
 
 // kind describes a GPU's model and memory.
-func kind(d *entropy.Device) string {
+func kind(d *jobs.Device) string {
 	s := strings.TrimSpace(d.Model + " " + d.Profile)
 	s = cmp.Or(s, "one of unknown model")
 	if d.Memory > 0 {
@@ -75,7 +76,7 @@ func kind(d *entropy.Device) string {
 
 // aside explains that a suitable GPU is out of service, or returns nil if none is. The second result is true if all
 // suitable GPUs are out of service.
-func (x *explainer) aside() (h *entropy.Hurdle, only bool) {
+func (x *explainer) aside() (h *jobs.Hurdle, only bool) {
 	only = true
 	for _, o := range x.schedulable {
 		for i := range x.g.needs {
@@ -92,10 +93,10 @@ func (x *explainer) aside() (h *entropy.Hurdle, only bool) {
 				case d.Why() == "" && !tooFull(d, n):
 					only = false
 				case h == nil && d.Why() == "":
-					h = &entropy.Hurdle{Code: GPUAside, Fix: "entropy workers --gpus",
+					h = &jobs.Hurdle{Code: GPUAside, Fix: "entropy workers --gpus",
 						Text: fmt.Sprintf("%s of worker %s matches, but other programs leave it too little memory", d, o.worker.ID)}
 				case h == nil:
-					h = &entropy.Hurdle{Code: GPUAside, Text: fmt.Sprintf("%s of worker %s matches but is out of service: %s", d, o.worker.ID, d.Why()),
+					h = &jobs.Hurdle{Code: GPUAside, Text: fmt.Sprintf("%s of worker %s matches but is out of service: %s", d, o.worker.ID, d.Why()),
 						Fix: fmt.Sprintf("entropy worker resume %s --gpu %d", o.worker.ID, d.Index)}
 					if d.Lost || d.Aside == "" && d.Fault == d.Trusted { // "worker resume" would not return this GPU to service
 						h.Fix = "entropy workers --gpus"
@@ -111,8 +112,8 @@ func (x *explainer) aside() (h *entropy.Hurdle, only bool) {
 
 // sameModel returns a hint to use --gpu if the job requested a GPU model as a label.
 func sameModel(all []*node, key, value string) string {
-	if key == entropy.ResourceGPU && slices.ContainsFunc(all, func(n *node) bool {
-		return slices.ContainsFunc(n.devices, func(d entropy.Device) bool { return d.Suits(value, 0) })
+	if key == jobs.ResourceGPU && slices.ContainsFunc(all, func(n *node) bool {
+		return slices.ContainsFunc(n.devices, func(d jobs.Device) bool { return d.Suits(value, 0) })
 	}) {
 		return fmt.Sprintf("; to request that GPU model, use --gpu %q", value)
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -41,7 +41,7 @@ func (x *explainer) tooFew() bool {
 	const fix = "entropy worker --server URL --token-file FILE"
 	var old []string
 	for _, o := range x.p.nodes {
-		if o.worker.Labels[entropy.LabelNodes] == "" {
+		if o.worker.Labels[jobs.LabelNodes] == "" {
 			old = append(old, string(o.worker.ID))
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 var update = flag.Bool("update", false, "rewrite golden files")
@@ -87,8 +89,8 @@ var situations = []situation{
 		l.change("j", func(j *entropy.Job) { j.Excluded = []entropy.WorkerID{"w1", "w2"} })
 	}},
 	{"none takes work", func(l *lab) {
-		for i, edit := range []func(*entropy.Worker){func(w *entropy.Worker) { w.State = entropy.WorkerLost }, func(w *entropy.Worker) { w.Quarantined = true },
-			func(w *entropy.Worker) { w.Draining = true }, func(w *entropy.Worker) { w.State = entropy.WorkerLeft }} {
+		for i, edit := range []func(*jobs.Worker){func(w *jobs.Worker) { w.State = jobs.WorkerLost }, func(w *jobs.Worker) { w.Quarantined = true },
+			func(w *jobs.Worker) { w.Draining = true }, func(w *jobs.Worker) { w.State = jobs.WorkerLeft }} {
 			w := *l.worker(fmt.Sprint("w", i), 1, nil)
 			edit(&w)
 			l.p.SetWorker(&w)
@@ -97,26 +99,26 @@ var situations = []situation{
 	}},
 	{"queue paused", func(l *lab) {
 		l.worker("w1", 1, nil)
-		l.p.SetPolicy(&entropy.Policy{Queues: map[string]entropy.QueuePolicy{"gpu": {Paused: true, Reason: "moving house"}}}, l.now)
+		l.p.SetPolicy(&entropy.Policy{Queues: map[string]service.QueuePolicy{"gpu": {Paused: true, Reason: "moving house"}}}, l.now)
 		l.submit("j", time.Hour, entropy.JobSpec{Queue: "gpu"})
 	}},
 	{"queue full", func(l *lab) {
 		l.worker("w1", 4, nil)
-		l.p.SetPolicy(&entropy.Policy{Queues: map[string]entropy.QueuePolicy{"gpu": {MaxRunning: 1}}}, l.now)
+		l.p.SetPolicy(&entropy.Policy{Queues: map[string]service.QueuePolicy{"gpu": {MaxRunning: 1}}}, l.now)
 		l.submit("a", time.Hour, entropy.JobSpec{Queue: "gpu"})
 		l.claim("w1", 1)
 		l.submit("j", time.Hour, entropy.JobSpec{Queue: "gpu"})
 	}},
 	{"tenant full", func(l *lab) {
-		l.worker("w1", 4, entropy.Resources{entropy.ResourceGPU: 4 * entropy.Unit})
-		l.p.SetPolicy(&entropy.Policy{Tenants: map[string]entropy.TenantPolicy{"ann": {MaxRunning: 1, MaxGPUs: entropy.Unit}}}, l.now)
+		l.worker("w1", 4, entropy.Resources{jobs.ResourceGPU: 4 * entropy.Unit})
+		l.p.SetPolicy(&entropy.Policy{Tenants: map[string]service.TenantPolicy{"ann": {MaxRunning: 1, MaxGPUs: entropy.Unit}}}, l.now)
 		l.submit("a", time.Hour, entropy.JobSpec{Tenant: "ann"})
 		l.claim("w1", 1)
-		l.submit("j", time.Hour, entropy.JobSpec{Tenant: "ann", Resources: entropy.Resources{entropy.ResourceGPU: 2 * entropy.Unit}})
+		l.submit("j", time.Hour, entropy.JobSpec{Tenant: "ann", Resources: entropy.Resources{jobs.ResourceGPU: 2 * entropy.Unit}})
 	}},
 	{"gate", func(l *lab) {
 		l.worker("w1", 4, nil)
-		l.p.SetPolicy(&entropy.Policy{Gates: []entropy.Gate{{Slots: 3, Priority: 50}}}, l.now)
+		l.p.SetPolicy(&entropy.Policy{Gates: []service.Gate{{Slots: 3, Priority: 50}}}, l.now)
 		l.submit("a", time.Hour, entropy.JobSpec{})
 		l.claim("w1", 1)
 		l.submit("j", time.Hour, entropy.JobSpec{Priority: 10})

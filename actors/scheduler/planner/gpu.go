@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // inventory resets the worker's GPUs to free. A GPU that is out of service has no capacity, so its free amount
@@ -21,7 +22,7 @@ func (n *node) inventory() {
 }
 
 // find returns the index of the device that a share belongs to, or −1 if the device is gone.
-func (n *node) find(s entropy.GPUShare) int {
+func (n *node) find(s jobs.GPUShare) int {
 	if i := s.Index; i < len(n.devices) && n.devices[i].Owns(s) { // fast path: the GPUs have not been renumbered
 		return i
 	}
@@ -50,11 +51,11 @@ func (n *node) suitableDevices(nd *need) []bool {
 }
 
 // tooFull reports whether other programs leave less of a device's memory than a need asks for.
-func tooFull(d *entropy.Device, nd *need) bool {
+func tooFull(d *jobs.Device, nd *need) bool {
 	if d.Occupied == 0 || nd.GPUMemory == 0 {
 		return false
 	}
-	rest := entropy.Device{Memory: d.Memory / 100 * int64(100-d.Occupied)}
+	rest := jobs.Device{Memory: d.Memory / 100 * int64(100-d.Occupied)}
 	return !rest.Suits("", nd.GPUMemory)
 }
 
@@ -65,7 +66,7 @@ func (n *node) takesOccupied(g *group) (occupied, fits bool) {
 	if i < 0 {
 		return false, false
 	}
-	return slices.ContainsFunc(n.pickGPUs(&g.needs[i]), func(s entropy.GPUShare) bool { return n.devices[n.find(s)].Occupied > 0 }), true
+	return slices.ContainsFunc(n.pickGPUs(&g.needs[i]), func(s jobs.GPUShare) bool { return n.devices[n.find(s)].Occupied > 0 }), true
 }
 
 // prefersIdleGPU reports whether a job would share a GPU with other programs on worker n, and need not on another worker.
@@ -101,7 +102,7 @@ func (n *node) hasGPU(nd *need) bool {
 
 // pickGPUs chooses the GPUs for a need that fits the worker. Whole GPUs are taken in index order. A fraction goes
 // to the GPU with the least capacity left, to avoid fragmentation. GPUs that other programs use come last.
-func (n *node) pickGPUs(nd *need) (shares []entropy.GPUShare) {
+func (n *node) pickGPUs(nd *need) (shares []jobs.GPUShare) {
 	if nd.gpu == 0 {
 		return nil
 	}
@@ -126,6 +127,6 @@ func (n *node) pickGPUs(nd *need) (shares []entropy.GPUShare) {
 	return shares
 }
 
-func (n *node) share(i int, amount entropy.Amount) entropy.GPUShare {
-	return entropy.GPUShare{Index: n.devices[i].Index, UUID: n.devices[i].UUID, Amount: amount}
+func (n *node) share(i int, amount entropy.Amount) jobs.GPUShare {
+	return jobs.GPUShare{Index: n.devices[i].Index, UUID: n.devices[i].UUID, Amount: amount}
 }

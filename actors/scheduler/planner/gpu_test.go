@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves J-9: on a host with several GPU models, each job gets the model that it requested, and never a device that is
@@ -67,7 +68,7 @@ func TestDevicesKeepTheirOwners(t *testing.T) {
 		t.Fatalf("the label was given %s", got)
 	}
 	next := *w // the first GPU has disappeared, and the driver renumbers the rest
-	next.Devices = []entropy.Device{{Index: 0, UUID: "GPU-w-1", Model: "NVIDIA H100 PCIe"}, {Index: 1, UUID: "GPU-w-2", Model: "NVIDIA H100 PCIe"}}
+	next.Devices = []jobs.Device{{Index: 0, UUID: "GPU-w-1", Model: "NVIDIA H100 PCIe"}, {Index: 1, UUID: "GPU-w-2", Model: "NVIDIA H100 PCIe"}}
 	next.Resources = gpus(2)
 	l.p.SetWorker(&next)
 	l.submit("b", time.Hour, label)

@@ -7,10 +7,11 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // A worker that succeeds at short jobs gets the next ones as grants: jobs that it queues locally and starts without
-// asking; see [entropy.Grant]. A worker's grants for one kind of job form a pool. Some grants in a pool hold capacity,
+// asking; see [jobs.Grant]. A worker's grants for one kind of job form a pool. Some grants in a pool hold capacity,
 // like any lease. The others wait, and each takes over the capacity of one that ends. The number of grants that hold
 // capacity is also the most that the worker runs at once, so slots, resources, limits and fair share need no special
 // rules.
@@ -95,7 +96,7 @@ func (o *pool) window() int {
 	return int(min(2*o.credit, float64(o.slots)*(1+grantSpan/max(o.mean, 1e-6)), maxWaiting))
 }
 
-func (o *pool) grant() entropy.Grant { return entropy.Grant{Pool: o.number, Slots: o.slots} }
+func (o *pool) grant() jobs.Grant { return jobs.Grant{Pool: o.number, Slots: o.slots} }
 
 // learn updates the worker's success count and mean run time for this kind of job when a lease ends. They decide how
 // many such jobs the worker may queue locally.
@@ -111,7 +112,7 @@ func (p *Planner) learn(l *lease, j *entropy.Job) {
 		o = p.addPool(&pool{kind: l.kind, node: l.node, number: l.node.lastPool})
 	}
 	switch {
-	case t != nil && t.End == entropy.EndFailed:
+	case t != nil && t.End == jobs.EndFailed:
 		o.successes, o.credit = min(o.successes, 4*grantAfter)/2, o.credit/2
 	case t == nil || t.End != entropy.EndSucceeded || t.Usage == nil:
 		o.successes, o.credit = 0, 0
@@ -246,7 +247,7 @@ func (p *Planner) leavePool(o *pool) {
 }
 
 // restore adds an existing grant to its pool, such as one loaded after a restart.
-func (p *Planner) restore(l *lease, g entropy.Grant) {
+func (p *Planner) restore(l *lease, g jobs.Grant) {
 	n := l.node
 	i := slices.IndexFunc(n.pools, func(o *pool) bool { return o.number == g.Pool })
 	if i < 0 {

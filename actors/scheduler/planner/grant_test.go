@@ -9,12 +9,13 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 var oneCPU = entropy.JobSpec{Resources: entropy.Resources{"cpu": entropy.Unit}}
 
-func twoCPUs(id entropy.WorkerID) *entropy.Worker {
-	return &entropy.Worker{ID: id, State: entropy.WorkerAlive, Slots: 4, Resources: entropy.Resources{"cpu": 2 * entropy.Unit}}
+func twoCPUs(id entropy.WorkerID) *jobs.Worker {
+	return &jobs.Worker{ID: id, State: jobs.WorkerAlive, Slots: 4, Resources: entropy.Resources{"cpu": 2 * entropy.Unit}}
 }
 
 // provenYard returns a yard whose worker "a" has room for two jobs and has just run four successfully.
@@ -25,7 +26,7 @@ func provenYard(t *testing.T, queued int, took time.Duration) *yard {
 	y.submit(4+queued, oneCPU)
 	for range 2 {
 		for _, c := range y.serve("a") {
-			if y.end(c.ID, entropy.OutcomeSucceeded, took); c.Grant.Slots > 0 {
+			if y.end(c.ID, jobs.OutcomeSucceeded, took); c.Grant.Slots > 0 {
 				t.Fatalf("%s was granted before four successes", c.ID)
 			}
 		}
@@ -37,15 +38,15 @@ func provenYard(t *testing.T, queued int, took time.Duration) *yard {
 func (y *yard) serve(w entropy.WorkerID) []planner.Choice {
 	all := append(y.Pick(w, 4, y.now), y.Grant(w, 1000, y.now)...)
 	for _, c := range all {
-		y.do(y.jobs[c.ID], entropy.Assign{AssignmentID: entropy.AssignmentID(entropy.NewID()), WorkerID: w, TTL: time.Minute, Resources: c.Resources, Grant: c.Grant})
+		y.do(y.jobs[c.ID], jobs.Assign{AssignmentID: entropy.AssignmentID(entropy.NewID()), WorkerID: w, TTL: time.Minute, Resources: c.Resources, Grant: c.Grant})
 	}
 	return all
 }
 
-func (y *yard) end(id entropy.JobID, outcome entropy.Outcome, took time.Duration) {
+func (y *yard) end(id entropy.JobID, outcome jobs.Outcome, took time.Duration) {
 	l := y.jobs[id].Lease
-	y.do(y.jobs[id], entropy.Complete{WorkerID: l.WorkerID,
-		Completion: entropy.Completion{AssignmentID: l.AssignmentID, Outcome: outcome, Usage: &entropy.Usage{Wall: entropy.Duration(took)}}})
+	y.do(y.jobs[id], jobs.Complete{WorkerID: l.WorkerID,
+		Completion: jobs.Completion{AssignmentID: l.AssignmentID, Outcome: outcome, Usage: &jobs.Usage{Wall: entropy.Duration(took)}}})
 }
 
 func TestGrantsGrowWithSuccesses(t *testing.T) {
@@ -57,12 +58,12 @@ func TestGrantsGrowWithSuccesses(t *testing.T) {
 				t.Fatalf("jobs of %s: got %v, want %d that share two CPUs", took, got, n)
 			}
 			for _, c := range got {
-				y.end(c.ID, entropy.OutcomeSucceeded, took)
+				y.end(c.ID, jobs.OutcomeSucceeded, took)
 			}
 		}
 		for range 2 {
 			for _, c := range y.serve("a") {
-				y.end(c.ID, entropy.OutcomeFailed, took)
+				y.end(c.ID, jobs.OutcomeFailed, took)
 			}
 		}
 		if y.submit(9, oneCPU); y.serve("a")[0].Grant.Slots > 0 {
@@ -84,7 +85,7 @@ func TestGrantsKeepTheirRoom(t *testing.T) {
 		}
 		y.submit(2, entropy.JobSpec{Resources: oneCPU.Resources, Retry: entropy.RetryPolicy{NoRetry: true}})
 		for n, i := range []int{3, 0, 5, 1, 4, 2} {
-			y.end(grants[i].ID, entropy.OutcomeSucceeded, time.Millisecond)
+			y.end(grants[i].ID, jobs.OutcomeSucceeded, time.Millisecond)
 			y.gets("a", n >= 4, "after the end of "+string(grants[i].ID))
 		}
 	}
@@ -92,7 +93,7 @@ func TestGrantsKeepTheirRoom(t *testing.T) {
 
 func TestNoGrantsWaitNearALimit(t *testing.T) {
 	y := newYard(t, "a")
-	y.SetPolicy(&entropy.Policy{Queues: map[string]entropy.QueuePolicy{entropy.DefaultQueue: {MaxRunning: 3}}}, y.now)
+	y.SetPolicy(&entropy.Policy{Queues: map[string]service.QueuePolicy{jobs.DefaultQueue: {MaxRunning: 3}}}, y.now)
 	y.SetGrants("a", true)
 	y.submit(50, entropy.JobSpec{})
 	for y.Len() > 0 {
@@ -101,7 +102,7 @@ func TestNoGrantsWaitNearALimit(t *testing.T) {
 			t.Fatalf("got %v at a limit of 3", got)
 		}
 		for _, c := range got {
-			y.end(c.ID, entropy.OutcomeSucceeded, time.Millisecond)
+			y.end(c.ID, jobs.OutcomeSucceeded, time.Millisecond)
 		}
 	}
 }
@@ -109,14 +110,14 @@ func TestNoGrantsWaitNearALimit(t *testing.T) {
 func TestGrantsAreRecalled(t *testing.T) {
 	for name, happen := range map[string]func(*yard){
 		"":              func(y *yard) { y.submit(1, entropy.JobSpec{Priority: -1}) },
-		"canceled":      func(y *yard) { y.do(y.jobs["j008"], entropy.Cancel{}) },
-		"held":          func(y *yard) { y.do(y.jobs["j008"], entropy.Hold{}) },
-		"reprioritized": func(y *yard) { y.do(y.jobs["j008"], entropy.Reprioritize{Priority: 1}) },
+		"canceled":      func(y *yard) { y.do(y.jobs["j008"], jobs.Cancel{}) },
+		"held":          func(y *yard) { y.do(y.jobs["j008"], jobs.Hold{}) },
+		"reprioritized": func(y *yard) { y.do(y.jobs["j008"], jobs.Reprioritize{Priority: 1}) },
 		"urgent job":    func(y *yard) { y.submit(1, entropy.JobSpec{Priority: 1}) },
 		"other tenant":  func(y *yard) { y.submit(1, entropy.JobSpec{Tenant: "other"}) },
 		"idle worker":   func(y *yard) { y.SetWorker(twoCPUs("b")) },
 		"policy":        func(y *yard) { y.SetPolicy(new(entropy.Policy), y.now) },
-		"drained":       func(y *yard) { y.SetWorker(&entropy.Worker{ID: "a", Draining: true}) },
+		"drained":       func(y *yard) { y.SetWorker(&jobs.Worker{ID: "a", Draining: true}) },
 	} {
 		y := provenYard(t, 6, time.Millisecond)
 		y.serve("a")
@@ -130,12 +131,12 @@ func TestGrantsAreRecalled(t *testing.T) {
 func TestWakeRecallsGrants(t *testing.T) {
 	y := provenYard(t, 200, time.Millisecond)
 	w := twoCPUs("a")
-	w.Labels = map[string]string{entropy.LabelActors: "yes"}
+	w.Labels = map[string]string{jobs.LabelActors: "yes"}
 	y.SetWorker(w)
 	nobody := slices.Values([]entropy.WorkerID{})
 	for range 4 {
 		for _, c := range y.serve("a") {
-			y.end(c.ID, entropy.OutcomeSucceeded, time.Millisecond)
+			y.end(c.ID, jobs.OutcomeSucceeded, time.Millisecond)
 		}
 		y.submit(200, oneCPU)
 	}
@@ -152,7 +153,7 @@ func TestWakeRecallsGrants(t *testing.T) {
 func TestGrantsKeepToTheLimitOfAPythonPool(t *testing.T) {
 	y := newYard(t)
 	for _, w := range []entropy.WorkerID{"a", "b"} {
-		y.SetWorker(&entropy.Worker{ID: w, State: entropy.WorkerAlive, Slots: 4, Labels: map[string]string{jobs.LabelPools: "yes"}})
+		y.SetWorker(&jobs.Worker{ID: w, State: jobs.WorkerAlive, Slots: 4, Labels: map[string]string{jobs.LabelPools: "yes"}})
 		y.SetGrants(w, true)
 	}
 	y.submit(60, entropy.JobSpec{Pool: &jobs.Pool{ID: "p", MaxRunning: 1}})
@@ -163,7 +164,7 @@ func TestGrantsKeepToTheLimitOfAPythonPool(t *testing.T) {
 			t.Fatalf("with %d calls left, a got %d, and b must get none", left, len(got))
 		}
 		for _, c := range got {
-			if y.end(c.ID, entropy.OutcomeSucceeded, time.Millisecond); len(got) > 1 && c.Grant.Slots != 1 {
+			if y.end(c.ID, jobs.OutcomeSucceeded, time.Millisecond); len(got) > 1 && c.Grant.Slots != 1 {
 				t.Fatalf("got %v, want grants that share one slot", got)
 			}
 		}
@@ -178,7 +179,7 @@ func TestGrantsKeepToTheLimitOfAPythonPool(t *testing.T) {
 func (y *yard) prove(spec entropy.JobSpec) {
 	for range 4 {
 		y.submit(1, spec)
-		y.end(y.serve("a")[0].ID, entropy.OutcomeSucceeded, time.Millisecond)
+		y.end(y.serve("a")[0].ID, jobs.OutcomeSucceeded, time.Millisecond)
 	}
 }
 

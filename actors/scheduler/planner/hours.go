@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // hours tracks a tenant's GPU usage in the current week, in GPU-seconds. Times are in seconds since the planner's
@@ -41,7 +42,7 @@ func (h *hours) spent(limit entropy.Amount, now float64) bool {
 
 // turnWeek starts a new quota week. Running jobs are counted from the start of that week.
 func (p *Planner) turnWeek() {
-	began := entropy.WeekOf(p.origin.Add(time.Duration(p.now*float64(time.Second)) + time.Millisecond)) // the extra millisecond absorbs rounding errors
+	began := service.WeekOf(p.origin.Add(time.Duration(p.now*float64(time.Second)) + time.Millisecond)) // the extra millisecond absorbs rounding errors
 	p.week, p.nextWeek, p.all = p.seconds(began), p.seconds(began.AddDate(0, 0, 7)), true
 	for _, t := range p.order {
 		t.hours = hours{week: p.week, live: t.hours.live, since: t.hours.live * p.week}
@@ -52,11 +53,11 @@ func (p *Planner) turnWeek() {
 func (p *Planner) Spent(tenant string, d time.Duration) { p.tenant(tenant).hours.past += d.Seconds() }
 
 // Uses returns each tenant's current resource usage and its GPU hours for this week.
-func (p *Planner) Uses(now time.Time) map[string]entropy.TenantUse {
+func (p *Planner) Uses(now time.Time) map[string]service.TenantUse {
 	p.tick(now)
-	uses := make(map[string]entropy.TenantUse, len(p.order))
+	uses := make(map[string]service.TenantUse, len(p.order))
 	for _, t := range p.order {
-		uses[t.name] = entropy.TenantUse{Running: t.running, Slots: t.slots, GPUs: t.gpus,
+		uses[t.name] = service.TenantUse{Running: t.running, Slots: t.slots, GPUs: t.gpus,
 			GPUHours: entropy.Amount(max(t.hours.at(p.now), 0) / 3600 * float64(entropy.Unit))}
 	}
 	return uses

@@ -8,13 +8,15 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // proves that weeks begin on Monday at midnight, UTC, in every time zone
 func TestWeekOf(t *testing.T) {
 	monday := time.Date(2026, 12, 21, 0, 0, 0, 0, time.UTC)
 	for _, at := range []time.Time{monday, monday.Add(7*24*time.Hour - 1), monday.Add(36 * time.Hour).In(time.FixedZone("", 14*3600))} {
-		if got := entropy.WeekOf(at); !got.Equal(monday) {
+		if got := service.WeekOf(at); !got.Equal(monday) {
 			t.Errorf("%v is of the week of %v", at, got)
 		}
 	}
@@ -23,9 +25,9 @@ func TestWeekOf(t *testing.T) {
 // proves J-8: a tenant that has used up its GPU hours starts no GPU job until Monday. Its running jobs, its other jobs
 // and other tenants are unaffected.
 func TestGPUHours(t *testing.T) {
-	gpu := entropy.Resources{entropy.ResourceGPU: entropy.Unit}
-	l := newLab(t, entropy.Policy{Tenants: map[string]entropy.TenantPolicy{"a": {GPUHours: 10 * entropy.Unit}}}) // it is Thursday, 2026-01-01
-	l.worker("w", 20, entropy.Resources{entropy.ResourceGPU: 8 * entropy.Unit})
+	gpu := entropy.Resources{jobs.ResourceGPU: entropy.Unit}
+	l := newLab(t, entropy.Policy{Tenants: map[string]service.TenantPolicy{"a": {GPUHours: 10 * entropy.Unit}}}) // it is Thursday, 2026-01-01
+	l.worker("w", 20, entropy.Resources{jobs.ResourceGPU: 8 * entropy.Unit})
 	for i := range 3 {
 		l.submit(fmt.Sprint("g", i), 1000*time.Hour, entropy.JobSpec{Tenant: "a", Resources: gpu})
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // actorKind is the account of one kind's time in actor slots. The kinds of all tenants share those slots equally: a free
@@ -103,7 +104,7 @@ func (p *Planner) nextActor(n *node, beside *group, now time.Time) (best entry, 
 // waited meanwhile, or a few that keep crashing could starve the rest of their kind.
 func waitingSince(j *entropy.Job) time.Time {
 	if j.Spec.Named != nil {
-		if t := j.LastAttempt(); t != nil && t.End == entropy.EndFailed && t.EndedAt != nil && t.EndedAt.After(*j.EligibleAt) {
+		if t := j.LastAttempt(); t != nil && t.End == jobs.EndFailed && t.EndedAt != nil && t.EndedAt.After(*j.EligibleAt) {
 			return *t.EndedAt
 		}
 	}

@@ -24,10 +24,10 @@ func (l *lab) addActors(tenant, kind string, n int, wake time.Duration) {
 // requeue ends an actor's attempt and queues it again. It has slept if reason is "", and otherwise failed.
 func (l *lab) requeue(id entropy.JobID, reason entropy.Reason) {
 	l.change(id, func(j *entropy.Job) {
-		t := entropy.Attempt{StartedAt: new(j.Lease.GrantedAt), EndedAt: new(l.now), End: entropy.EndFailed, Reason: reason, Counted: entropy.CountFailure,
+		t := entropy.Attempt{StartedAt: new(j.Lease.GrantedAt), EndedAt: new(l.now), End: jobs.EndFailed, Reason: reason, Counted: jobs.CountFailure,
 			Edits: len(j.Edits)}
 		if j.State, j.Lease, j.Message = entropy.Pending, nil, string(reason); reason == "" {
-			t.End, t.Counted, j.EligibleAt = entropy.EndSnoozed, "", new(l.now)
+			t.End, t.Counted, j.EligibleAt = jobs.EndSnoozed, "", new(l.now)
 		}
 		j.Attempts = append(j.Attempts, t)
 	})
@@ -66,7 +66,7 @@ func TestKindsShareActorSlotsByTime(t *testing.T) {
 	l := fullLab(t, entropy.Policy{})
 	l.addActors("other", "slow", 100, 2*time.Second)
 	l.shares(time.Hour)
-	l.addActors(entropy.DefaultTenant, "quick", 1, 100*time.Millisecond)
+	l.addActors(jobs.DefaultTenant, "quick", 1, 100*time.Millisecond)
 	l.addActors("other", "sibling", 4, 250*time.Millisecond)
 	l.wantHurdle("slow0", "kinds that have had the actor slots for less time go first", "")
 	total, gap := l.shares(5 * time.Minute)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 var epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -57,17 +58,17 @@ func newLab(tb testing.TB, policy entropy.Policy) *lab {
 		started: map[entropy.JobID]time.Time{}, grace: time.Second}
 }
 
-func (l *lab) worker(id string, slots int, r entropy.Resources) *entropy.Worker {
-	w := &entropy.Worker{ID: entropy.WorkerID(id), State: entropy.WorkerAlive, Slots: slots, Resources: r, Labels: map[string]string{"host": id, entropy.LabelActors: "yes"}}
+func (l *lab) worker(id string, slots int, r entropy.Resources) *jobs.Worker {
+	w := &jobs.Worker{ID: entropy.WorkerID(id), State: jobs.WorkerAlive, Slots: slots, Resources: r, Labels: map[string]string{"host": id, jobs.LabelActors: "yes"}}
 	l.p.SetWorker(w)
 	return w
 }
 
 // devices gives a worker GPUs of these models, of 80 GB each.
-func (l *lab) devices(w *entropy.Worker, models ...string) {
+func (l *lab) devices(w *jobs.Worker, models ...string) {
 	w.Devices = nil
 	for i, m := range models {
-		w.Devices = append(w.Devices, entropy.Device{Index: i, UUID: fmt.Sprint("GPU-", w.ID, "-", i), Model: m, Memory: 80e9})
+		w.Devices = append(w.Devices, jobs.Device{Index: i, UUID: fmt.Sprint("GPU-", w.ID, "-", i), Model: m, Memory: 80e9})
 	}
 	w.Resources = maps.Clone(w.Resources)
 	if w.Resources == nil {
@@ -102,7 +103,7 @@ func (l *lab) claim(w entropy.WorkerID, n int) (ids []string) {
 		a := entropy.AssignmentID(fmt.Sprint("a", l.seq))
 		l.change(c.ID, func(j *entropy.Job) {
 			j.State = entropy.Running
-			j.Lease = &entropy.Lease{AssignmentID: a, WorkerID: w, Acked: true, GrantedAt: l.now, Resources: c.Resources, GPUs: c.GPUs}
+			j.Lease = &jobs.Lease{AssignmentID: a, WorkerID: w, Acked: true, GrantedAt: l.now, Resources: c.Resources, GPUs: c.GPUs}
 		})
 		if _, again := l.started[c.ID]; !again {
 			l.started[c.ID] = l.now

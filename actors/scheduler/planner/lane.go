@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // limit identifies a set of jobs with limited concurrency: those that share a concurrency key, or the members of
@@ -27,7 +28,7 @@ func limitOf(s *entropy.JobSpec) limit {
 	case s.Array != nil && s.Array.MaxRunning > 0:
 		return limit{name: string(s.Array.Of), most: s.Array.MaxRunning, array: true}
 	case s.Pool != nil && s.Pool.MaxRunning > 0:
-		return limit{name: cmp.Or(s.Tenant, entropy.DefaultTenant) + "/" + s.Pool.ID, most: s.Pool.MaxRunning, calls: true}
+		return limit{name: cmp.Or(s.Tenant, jobs.DefaultTenant) + "/" + s.Pool.ID, most: s.Pool.MaxRunning, calls: true}
 	}
 	return limit{}
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -25,7 +27,7 @@ func (f *forest) add(id string, ancestors []entropy.JobID) {
 	spec.Actor = len(ancestors) < leafDepth
 	j := &entropy.Job{ID: entropy.JobID(id), Version: 1, State: entropy.Pending, EligibleAt: &at, Spec: spec}
 	if n := len(ancestors); n > 0 {
-		j.Lineage = &entropy.Lineage{Parent: ancestors[n-1], Ancestors: ancestors}
+		j.Lineage = &jobs.Lineage{Parent: ancestors[n-1], Ancestors: ancestors}
 	}
 	f.jobs[j.ID] = j
 	f.p.Sync(j, f.now)
@@ -70,8 +72,8 @@ func TestTreesFinishUnderEveryLimit(t *testing.T) {
 	cpus := func(n entropy.Amount) entropy.Resources {
 		return entropy.Resources{entropy.ResourceCPU: n * entropy.Unit}
 	}
-	tenant := func(p entropy.TenantPolicy) entropy.Policy {
-		return entropy.Policy{Tenants: map[string]entropy.TenantPolicy{entropy.DefaultTenant: p}}
+	tenant := func(p service.TenantPolicy) entropy.Policy {
+		return entropy.Policy{Tenants: map[string]service.TenantPolicy{jobs.DefaultTenant: p}}
 	}
 	for name, c := range map[string]struct {
 		policy          entropy.Policy
@@ -80,10 +82,10 @@ func TestTreesFinishUnderEveryLimit(t *testing.T) {
 	}{
 		"one slot":           {slots: 1, perDepth: 1},
 		"CPUs":               {slots: 8, perDepth: 2, spec: func(int) entropy.JobSpec { return entropy.JobSpec{Resources: cpus(2)} }},
-		"queue max-running":  {policy: entropy.Policy{Queues: map[string]entropy.QueuePolicy{entropy.DefaultQueue: {MaxRunning: 1}}}, slots: 8, perDepth: 1},
-		"tenant max-running": {policy: tenant(entropy.TenantPolicy{MaxRunning: 2}), slots: 8, perDepth: 2},
-		"tenant max-slots":   {policy: tenant(entropy.TenantPolicy{MaxSlots: 2}), slots: 8, perDepth: 2},
-		"gate":               {policy: entropy.Policy{Gates: []entropy.Gate{{Slots: 7, Priority: 50}}}, slots: 8, perDepth: 1},
+		"queue max-running":  {policy: entropy.Policy{Queues: map[string]service.QueuePolicy{jobs.DefaultQueue: {MaxRunning: 1}}}, slots: 8, perDepth: 1},
+		"tenant max-running": {policy: tenant(service.TenantPolicy{MaxRunning: 2}), slots: 8, perDepth: 2},
+		"tenant max-slots":   {policy: tenant(service.TenantPolicy{MaxSlots: 2}), slots: 8, perDepth: 2},
+		"gate":               {policy: entropy.Policy{Gates: []service.Gate{{Slots: 7, Priority: 50}}}, slots: 8, perDepth: 1},
 		"reservation": {policy: entropy.Policy{ReserveAfter: entropy.Duration(time.Second)}, slots: 8, perDepth: 4,
 			spec: func(depth int) entropy.JobSpec {
 				return entropy.JobSpec{Resources: cpus([]entropy.Amount{3, 1, 4, 1}[depth])}

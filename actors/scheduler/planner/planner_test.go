@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -83,7 +85,7 @@ func TestConcurrencyKey(t *testing.T) {
 	l := newLab(t, entropy.Policy{})
 	l.worker("w", 10, nil)
 	key := func(priority int) entropy.JobSpec {
-		return entropy.JobSpec{ConcurrencyKey: "db", Priority: priority, Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}}
+		return entropy.JobSpec{ConcurrencyKey: "db", Priority: priority, Disconnect: entropy.Disconnect{Worker: jobs.DisconnectStop}}
 	}
 	l.submit("a", time.Minute, key(0))
 	l.submit("b", time.Minute, key(0))
@@ -113,8 +115,8 @@ func TestConcurrencyKey(t *testing.T) {
 // proves J-8, J-10: a paused queue starts nothing, a limited queue stays within its limit, and a gate keeps its slots
 // for urgent jobs.
 func TestQueuesAndGates(t *testing.T) {
-	l := newLab(t, entropy.Policy{Queues: map[string]entropy.QueuePolicy{"paused": {Paused: true}, "two": {MaxRunning: 2}},
-		Gates: []entropy.Gate{{Slots: 3, Priority: 50}}})
+	l := newLab(t, entropy.Policy{Queues: map[string]service.QueuePolicy{"paused": {Paused: true}, "two": {MaxRunning: 2}},
+		Gates: []service.Gate{{Slots: 3, Priority: 50}}})
 	l.worker("w", 6, nil)
 	for i := range 4 {
 		l.submit(fmt.Sprint("p", i), time.Hour, entropy.JobSpec{Queue: "paused"})
@@ -129,7 +131,7 @@ func TestQueuesAndGates(t *testing.T) {
 	if got := l.claim("w", 10); !slices.Equal(got, []string{"u1", "u0"}) {
 		t.Fatalf("through the gate: %v", got)
 	}
-	l.p.SetPolicy(&entropy.Policy{Queues: map[string]entropy.QueuePolicy{"two": {MaxRunning: 2}}}, l.now)
+	l.p.SetPolicy(&entropy.Policy{Queues: map[string]service.QueuePolicy{"two": {MaxRunning: 2}}}, l.now)
 	if got := l.claim("w", 10); !slices.Equal(got, []string{"d3"}) {
 		t.Fatalf("without the gate: %v", got)
 	}
@@ -145,9 +147,9 @@ func TestQueuesAndGates(t *testing.T) {
 // proves J-8: a tenant stays within its limits even while the fleet is idle, and starts another job as soon as one of
 // its jobs ends.
 func TestTenantLimits(t *testing.T) {
-	gpu := entropy.Resources{entropy.ResourceGPU: entropy.Unit}
-	l := newLab(t, entropy.Policy{Tenants: map[string]entropy.TenantPolicy{"a": {MaxRunning: 3, MaxGPUs: 2 * entropy.Unit}}})
-	l.worker("w", 20, entropy.Resources{entropy.ResourceGPU: 8 * entropy.Unit})
+	gpu := entropy.Resources{jobs.ResourceGPU: entropy.Unit}
+	l := newLab(t, entropy.Policy{Tenants: map[string]service.TenantPolicy{"a": {MaxRunning: 3, MaxGPUs: 2 * entropy.Unit}}})
+	l.worker("w", 20, entropy.Resources{jobs.ResourceGPU: 8 * entropy.Unit})
 	for i := range 4 {
 		l.submit(fmt.Sprint("g", i), time.Hour, entropy.JobSpec{Tenant: "a", Resources: gpu})
 	}
@@ -176,7 +178,7 @@ func TestTenantLimits(t *testing.T) {
 func TestTenantsByWeight(t *testing.T) {
 	testenv.Integration(t)
 	for _, lengths := range [][2]time.Duration{{time.Minute, time.Minute}, {10 * time.Second, 5 * time.Minute}, {5 * time.Minute, 10 * time.Second}} {
-		l := newLab(t, entropy.Policy{Tenants: map[string]entropy.TenantPolicy{"a": {Weight: 3}}})
+		l := newLab(t, entropy.Policy{Tenants: map[string]service.TenantPolicy{"a": {Weight: 3}}})
 		for i := range 4 {
 			l.worker(fmt.Sprint("w", i), 5, nil)
 		}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -69,9 +71,9 @@ func reference(l *lab, w *node) (best *entropy.Job) {
 func TestAgainstReference(t *testing.T) {
 	for seed := range uint64(60) {
 		r := rng(seed)
-		policy := entropy.Policy{ReserveAfter: entropy.Duration(1000 * time.Hour), Queues: map[string]entropy.QueuePolicy{"q1": {MaxRunning: 2}}}
+		policy := entropy.Policy{ReserveAfter: entropy.Duration(1000 * time.Hour), Queues: map[string]service.QueuePolicy{"q1": {MaxRunning: 2}}}
 		if r.IntN(2) == 0 {
-			policy.Gates = []entropy.Gate{{Slots: 2, Priority: 3}, {Slots: 1, Priority: 8}}
+			policy.Gates = []service.Gate{{Slots: 2, Priority: 3}, {Slots: 1, Priority: 8}}
 		}
 		l := newLab(t, policy)
 		for i := range 3 {
@@ -147,8 +149,8 @@ func TestEverythingRunsInTheEnd(t *testing.T) {
 	for seed := range testenv.Count[uint64](3, 25) {
 		r := rng(seed + 100)
 		at := 8
-		l := newLab(t, entropy.Policy{ReserveAfter: entropy.Duration(20 * time.Second), PreemptPriority: &at, Tenants: map[string]entropy.TenantPolicy{"a": {Weight: 5}},
-			Gates: []entropy.Gate{{Slots: 1, Priority: 5}}, Queues: map[string]entropy.QueuePolicy{"q1": {MaxRunning: 3}}})
+		l := newLab(t, entropy.Policy{ReserveAfter: entropy.Duration(20 * time.Second), PreemptPriority: &at, Tenants: map[string]service.TenantPolicy{"a": {Weight: 5}},
+			Gates: []service.Gate{{Slots: 1, Priority: 5}}, Queues: map[string]service.QueuePolicy{"q1": {MaxRunning: 3}}})
 		for i := range 4 {
 			w := l.worker(fmt.Sprint("w", i), 2+r.IntN(6), entropy.Resources{"cpu": 8 * entropy.Unit, "gpu": entropy.Amount(r.IntN(5)) * entropy.Unit})
 			if i%2 == 0 {
@@ -205,14 +207,14 @@ func TestLargeJobIsStarvedWithoutReservation(t *testing.T) {
 }
 
 // fleet returns a planner with the given numbers of workers, requirement sets and queued jobs.
-func fleet(workers, sets, jobs int) *Planner {
-	p := New(&entropy.Policy{Tenants: map[string]entropy.TenantPolicy{"t1": {Weight: 3}}}, epoch)
+func fleet(workers, sets, jobCount int) *Planner {
+	p := New(&entropy.Policy{Tenants: map[string]service.TenantPolicy{"t1": {Weight: 3}}}, epoch)
 	for i := range workers {
-		p.SetWorker(&entropy.Worker{ID: entropy.WorkerID(fmt.Sprintf("w%05d", i)), State: entropy.WorkerAlive, Slots: 16,
+		p.SetWorker(&jobs.Worker{ID: entropy.WorkerID(fmt.Sprintf("w%05d", i)), State: jobs.WorkerAlive, Slots: 16,
 			Labels:    map[string]string{"set": fmt.Sprint(i % sets), "even": fmt.Sprint(i % 2), "os": "linux"},
 			Resources: entropy.Resources{"cpu": 64 * entropy.Unit, "mem": 1 << 40, "gpu": 8 * entropy.Unit}})
 	}
-	for i := range jobs {
+	for i := range jobCount {
 		at := epoch.Add(time.Duration(i) * time.Millisecond)
 		require := map[string]string{"set": fmt.Sprint(i % sets)}
 		if i%2 == 0 {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // proves H-9 and J-8: a job loses its reservation when an older job with the same concurrency key, such as a retry,
@@ -18,7 +20,7 @@ func TestReservationEndsWhenItsKeyHasAnotherHead(t *testing.T) {
 	if got := l.claim(w, 1); len(got) != 1 {
 		t.Fatalf("claimed %v", got)
 	}
-	keyed := entropy.JobSpec{Priority: 2, ConcurrencyKey: "k", Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}}
+	keyed := entropy.JobSpec{Priority: 2, ConcurrencyKey: "k", Disconnect: entropy.Disconnect{Worker: jobs.DisconnectStop}}
 	older := l.now
 	l.now = l.now.Add(time.Second)
 	l.submit("young", time.Minute, keyed)
@@ -76,7 +78,7 @@ func TestReservationOfAPausedQueue(t *testing.T) {
 		t.Fatalf("%v passes the one that waits for room", got)
 	}
 	pause := func(paused bool) {
-		policy.Queues = map[string]entropy.QueuePolicy{"night": {Paused: paused}}
+		policy.Queues = map[string]service.QueuePolicy{"night": {Paused: paused}}
 		l.p.SetPolicy(&policy, l.now)
 	}
 	pause(true)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // This file matches the members of a multi-node job to workers. It is used to start, reserve, grow and explain
@@ -29,7 +30,7 @@ func (p *Planner) rolesOf(g *group) []*role {
 		if known[name] == nil {
 			r := &role{spec: spec}
 			for _, n := range needs {
-				r.needs, r.gpus = append(r.needs, p.need(n)), max(r.gpus, n.Resources[entropy.ResourceGPU])
+				r.needs, r.gpus = append(r.needs, p.need(n)), max(r.gpus, n.Resources[jobs.ResourceGPU])
 			}
 			known[name] = r
 		}
@@ -47,7 +48,7 @@ func (g *group) gpusOf(members int) (sum entropy.Amount) {
 }
 
 // offersRole reports whether a worker could run some member of a group's jobs.
-func (g *group) offersRole(w *entropy.Worker) bool {
+func (g *group) offersRole(w *jobs.Worker) bool {
 	distinct := g.roles[:min(len(g.roles), len(g.nodes.Members)+1)]
 	return slices.ContainsFunc(distinct, func(r *role) bool { return w.Offers(r.spec) })
 }

@@ -9,18 +9,20 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // host adds a worker that can run members of multi-host jobs.
-func (l *lab) host(id string, slots int, r entropy.Resources) *entropy.Worker {
+func (l *lab) host(id string, slots int, r entropy.Resources) *jobs.Worker {
 	w := l.worker(id, slots, r)
-	w.Labels[entropy.LabelNodes] = "yes"
+	w.Labels[jobs.LabelNodes] = "yes"
 	l.p.SetWorker(w)
 	return w
 }
 
 // seatable reports, by brute force, whether each member can be placed on a different worker.
-func seatable(members []entropy.Need, workers []*entropy.Worker) bool {
+func seatable(members []entropy.Need, workers []*jobs.Worker) bool {
 	if len(members) == 0 {
 		return true
 	}
@@ -46,7 +48,7 @@ func TestSeatingAgainstAllWays(t *testing.T) {
 		for range spec.Nodes.Most {
 			spec.Nodes.Members = append(spec.Nodes.Members, entropy.Need{Resources: draw(3)})
 		}
-		var workers []*entropy.Worker
+		var workers []*jobs.Worker
 		for i := range 5 {
 			workers = append(workers, l.host(fmt.Sprint("w", i), 2, draw(4)))
 		}
@@ -98,7 +100,7 @@ func TestReservationKeepsAllSeats(t *testing.T) {
 // A multi-node job is stopped to restart on more hosts only if its limits allow another member. When it restarts, it
 // does not wait for its full number of hosts again.
 func TestGrowthIsWorthIt(t *testing.T) {
-	l := newLab(t, entropy.Policy{Tenants: map[string]entropy.TenantPolicy{"default": {MaxGPUs: 2 * entropy.Unit}}})
+	l := newLab(t, entropy.Policy{Tenants: map[string]service.TenantPolicy{"default": {MaxGPUs: 2 * entropy.Unit}}})
 	spec := onHosts(4, 2)
 	spec.Resources, spec.Nodes.Wait = entropy.Resources{"gpu": entropy.Unit}, entropy.Duration(time.Minute)
 	for i := range 3 {
@@ -107,7 +109,7 @@ func TestGrowthIsWorthIt(t *testing.T) {
 	l.submit("j", time.Hour, spec)
 	l.run(l.now.Add(2 * time.Minute))
 	grows := func() bool {
-		l.change("j", func(j *entropy.Job) { j.Checkpoints = []entropy.Checkpoint{{AssignmentID: j.Lease.AssignmentID}} })
+		l.change("j", func(j *entropy.Job) { j.Checkpoints = []jobs.Checkpoint{{AssignmentID: j.Lease.AssignmentID}} })
 		return len(l.p.Growths(l.now)) > 0
 	}
 	if l.wait("j") < time.Minute || grows() {
@@ -134,7 +136,7 @@ func TestExplainMembers(t *testing.T) {
 	l := newLab(t, entropy.Policy{})
 	l.hosts(2, 2)
 	lost := l.host("w3", 2, nil).Clone()
-	lost.State = entropy.WorkerLost
+	lost.State = jobs.WorkerLost
 	l.p.SetWorker(lost)
 	l.worker("old", 2, nil)
 	shared, picky := onHosts(5, 0), onHosts(2, 0)

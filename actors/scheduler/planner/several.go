@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // settleHosts is the minimum time that a job with a flexible number of hosts waits for its maximum before it starts on
@@ -29,7 +30,7 @@ type Several struct {
 type Place struct {
 	Worker    entropy.WorkerID
 	Resources entropy.Resources
-	GPUs      []entropy.GPUShare
+	GPUs      []jobs.GPUShare
 }
 
 // PickSeveral chooses the first multi-node job that fits the ready workers. All its members hold their capacity
@@ -101,7 +102,7 @@ func (p *Planner) remainingWait(e entry, members int) time.Duration {
 // lastMembers returns how many members a job had when it last ran.
 func lastMembers(j *entropy.Job) int {
 	for i := range slices.Backward(j.Attempts) {
-		if t := &j.Attempts[i]; t.End != entropy.EndReleased {
+		if t := &j.Attempts[i]; t.End != jobs.EndReleased {
 			return len(t.Members)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // claimSeveral starts a multi-host job, if any can start.
@@ -24,13 +26,13 @@ func (l *lab) claimSeveral() bool {
 	}
 	l.seq++
 	a := entropy.AssignmentID(fmt.Sprint("a", l.seq))
-	members := make([]entropy.JobMember, len(c.Places))
+	members := make([]jobs.JobMember, len(c.Places))
 	for i, p := range c.Places {
-		members[i] = entropy.JobMember{AssignmentID: entropy.MemberAssignment(a, i), WorkerID: p.Worker, Resources: p.Resources, GPUs: p.GPUs}
+		members[i] = jobs.JobMember{AssignmentID: jobs.MemberAssignment(a, i), WorkerID: p.Worker, Resources: p.Resources, GPUs: p.GPUs}
 	}
 	l.change(c.ID, func(j *entropy.Job) {
 		j.State = entropy.Running
-		j.Lease = &entropy.Lease{AssignmentID: a, WorkerID: members[0].WorkerID, Acked: true, GrantedAt: l.now, Resources: members[0].Resources, GPUs: members[0].GPUs}
+		j.Lease = &jobs.Lease{AssignmentID: a, WorkerID: members[0].WorkerID, Acked: true, GrantedAt: l.now, Resources: members[0].Resources, GPUs: members[0].GPUs}
 		j.Attempts = append(j.Attempts, entropy.Attempt{AssignmentID: a, Members: members})
 	})
 	if _, again := l.started[c.ID]; !again {
@@ -41,13 +43,13 @@ func (l *lab) claimSeveral() bool {
 }
 
 func onHosts(most, least int) entropy.JobSpec {
-	return entropy.JobSpec{Nodes: &entropy.Nodes{Most: most, Least: least}, Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}}
+	return entropy.JobSpec{Nodes: &entropy.Nodes{Most: most, Least: least}, Disconnect: entropy.Disconnect{Worker: jobs.DisconnectStop}}
 }
 
 func (l *lab) hosts(n, slots int) {
 	for i := range n {
 		w := l.worker(fmt.Sprint("w", i+1), slots, nil)
-		w.Labels[entropy.LabelNodes] = "yes"
+		w.Labels[jobs.LabelNodes] = "yes"
 		l.p.SetWorker(w)
 	}
 }
@@ -161,7 +163,7 @@ func TestSeveralWithFewer(t *testing.T) {
 	}
 	saved := func(seq uint64) {
 		l.change("elastic", func(j *entropy.Job) {
-			j.Checkpoints = []entropy.Checkpoint{{AssignmentID: j.Lease.AssignmentID, Seq: seq}}
+			j.Checkpoints = []jobs.Checkpoint{{AssignmentID: j.Lease.AssignmentID, Seq: seq}}
 		})
 	}
 	saved(1)
@@ -224,14 +226,14 @@ func TestExplainSeveral(t *testing.T) {
 // Each member of a multi-node job counts against the tenant's limits, and must leave free the slots reserved for higher
 // priorities.
 func TestSeveralWithinLimits(t *testing.T) {
-	l := newLab(t, entropy.Policy{Tenants: map[string]entropy.TenantPolicy{"small": {MaxGPUs: 2 * entropy.Unit}}, Gates: []entropy.Gate{{Slots: 1, Priority: 1}}})
+	l := newLab(t, entropy.Policy{Tenants: map[string]service.TenantPolicy{"small": {MaxGPUs: 2 * entropy.Unit}}, Gates: []service.Gate{{Slots: 1, Priority: 1}}})
 	for i := range 4 {
-		w := l.worker(fmt.Sprint("w", i+1), 1, entropy.Resources{entropy.ResourceGPU: entropy.Unit})
-		w.Labels[entropy.LabelNodes] = "yes"
+		w := l.worker(fmt.Sprint("w", i+1), 1, entropy.Resources{jobs.ResourceGPU: entropy.Unit})
+		w.Labels[jobs.LabelNodes] = "yes"
 		l.p.SetWorker(w)
 	}
 	spec := onHosts(4, 2)
-	spec.Tenant, spec.Resources = "small", entropy.Resources{entropy.ResourceGPU: entropy.Unit}
+	spec.Tenant, spec.Resources = "small", entropy.Resources{jobs.ResourceGPU: entropy.Unit}
 	l.submit("two", time.Minute, spec)
 	spec.Nodes = &entropy.Nodes{Most: 3}
 	l.submit("never", time.Minute, spec)
@@ -266,7 +268,7 @@ func TestSeveralAfterClockStep(t *testing.T) {
 
 // Each member of a job counts against its tenant's slots.
 func TestSeveralWithinTenantSlots(t *testing.T) {
-	l := newLab(t, entropy.Policy{Tenants: map[string]entropy.TenantPolicy{entropy.DefaultTenant: {MaxSlots: 3}}})
+	l := newLab(t, entropy.Policy{Tenants: map[string]service.TenantPolicy{jobs.DefaultTenant: {MaxSlots: 3}}})
 	l.hosts(6, 1)
 	l.submit("elastic", time.Hour, onHosts(6, 2))
 	l.run(l.now.Add(time.Minute))

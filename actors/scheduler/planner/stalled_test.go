@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // elapse lets time pass without a claim, and then runs the periodic work.
@@ -77,7 +78,7 @@ func TestStalledWakeThatCommitsCountsAgain(t *testing.T) {
 }
 
 func TestLimitsCountAStalledWake(t *testing.T) {
-	l := fullLab(t, entropy.Policy{Tenants: map[string]entropy.TenantPolicy{"other": {MaxRunning: 1}}})
+	l := fullLab(t, entropy.Policy{Tenants: map[string]service.TenantPolicy{"other": {MaxRunning: 1}}})
 	l.addActors("other", "hung", 1, time.Hour)
 	l.wantClaim("w", 9, "hung0")
 	l.elapse(5 * time.Second)

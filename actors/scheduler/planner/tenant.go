@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // tenant is the fair-share state of one tenant. Tenants with queued jobs are served in order of virtual time: the
@@ -17,7 +18,7 @@ import (
 // proportion to their weights, regardless of job length, to within one advance per slot.
 type tenant struct {
 	name   string
-	policy entropy.TenantPolicy
+	policy service.TenantPolicy
 	weight float64
 	groups []*group
 	kinds  map[string]*actorKind
@@ -139,7 +140,7 @@ func (p *Planner) inOrder() []*tenant {
 
 // queueState is the planner's state for a named queue.
 type queueState struct {
-	policy  entropy.QueuePolicy
+	policy  service.QueuePolicy
 	loans   *loans
 	running int
 }

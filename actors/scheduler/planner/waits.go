@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 const (
@@ -59,9 +60,9 @@ func (g *group) first() entry {
 
 // Waits summarizes why jobs are queued, the most common reason first. Each group's first job represents the
 // whole group.
-func (p *Planner) Waits(now time.Time) []entropy.Waiting {
+func (p *Planner) Waits(now time.Time) []jobs.Waiting {
 	p.tick(now)
-	var out []entropy.Waiting
+	var out []jobs.Waiting
 	rest := p.queued.n
 	for _, g := range p.largest() {
 		e := g.first()
@@ -69,13 +70,13 @@ func (p *Planner) Waits(now time.Time) []entropy.Waiting {
 			continue
 		}
 		rest -= g.waiting
-		w := entropy.Waiting{State: entropy.Pending, Jobs: int64(g.waiting), Oldest: time.Unix(0, e.at).UTC(), Job: e.id()}
+		w := jobs.Waiting{State: entropy.Pending, Jobs: int64(g.waiting), Oldest: time.Unix(0, e.at).UTC(), Job: e.id()}
 		hurdles, never := p.Explain(e.id(), now)
 		if len(hurdles) > 0 {
 			w.Hurdle = hurdles[0]
 		}
 		w.Never = never
-		i := slices.IndexFunc(out, func(o entropy.Waiting) bool { return o.Code == w.Code && o.Text == w.Text })
+		i := slices.IndexFunc(out, func(o jobs.Waiting) bool { return o.Code == w.Code && o.Text == w.Text })
 		if i < 0 {
 			out = append(out, w)
 			continue
@@ -86,8 +87,8 @@ func (p *Planner) Waits(now time.Time) []entropy.Waiting {
 		}
 	}
 	if rest > 0 {
-		out = append(out, entropy.Waiting{State: entropy.Pending, Jobs: int64(rest), Hurdle: entropy.Hurdle{Code: Turn, Text: "queued behind other jobs"}})
+		out = append(out, jobs.Waiting{State: entropy.Pending, Jobs: int64(rest), Hurdle: jobs.Hurdle{Code: Turn, Text: "queued behind other jobs"}})
 	}
-	slices.SortStableFunc(out, func(a, b entropy.Waiting) int { return cmp.Compare(b.Jobs, a.Jobs) })
+	slices.SortStableFunc(out, func(a, b jobs.Waiting) int { return cmp.Compare(b.Jobs, a.Jobs) })
 	return out
 }

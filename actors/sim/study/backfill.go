@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 	"github.com/entropy-fabric/entropy/actors/sim"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // The values of Backfill.Reserved, which selects the queued jobs that later jobs must not delay.
@@ -95,7 +96,7 @@ type block struct {
 
 	host      int
 	began     time.Time
-	gpus      []entropy.GPUShare
+	gpus      []jobs.GPUShare
 	confirmed bool
 }
 
@@ -105,14 +106,14 @@ func (b *block) ends() time.Time { return b.began.Add(b.length) }
 func (p *planned) SetPolicy(policy *entropy.Policy, _ time.Time) { p.policy = policy }
 
 // SetWorker implements [sim.Planner]. For a known worker it updates only the availability.
-func (p *planned) SetWorker(w *entropy.Worker) {
+func (p *planned) SetWorker(w *jobs.Worker) {
 	p.stale = true
 	if i, known := p.index[w.ID]; known {
 		p.hosts[i].away = !w.Schedulable()
 		return
 	}
 	r := w.Resources
-	size := space{w.Capacity(), r[entropy.ResourceCPU], r[entropy.ResourceMemory], r[entropy.ResourceGPU]}
+	size := space{w.Capacity(), r[entropy.ResourceCPU], r[jobs.ResourceMemory], r[jobs.ResourceGPU]}
 	if size.mem == 0 {
 		size.mem = 1 << 62 // unlimited
 	}
@@ -143,7 +144,7 @@ func (p *planned) Sync(j *entropy.Job, now time.Time) {
 	r := j.Spec.Resources
 	p.seq++
 	b = &block{id: j.ID, tenant: j.Spec.Tenant, resources: r,
-		need: space{1, r[entropy.ResourceCPU], r[entropy.ResourceMemory], r[entropy.ResourceGPU]}, length: 7 * 24 * time.Hour, arrived: j.CreatedAt, seq: p.seq}
+		need: space{1, r[entropy.ResourceCPU], r[jobs.ResourceMemory], r[jobs.ResourceGPU]}, length: 7 * 24 * time.Hour, arrived: j.CreatedAt, seq: p.seq}
 	if d := j.Spec.RunTimeout.D(); d > 0 {
 		b.length = d
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Config describes the fleet, policy and faults for a run.
@@ -91,12 +92,12 @@ func (c *Config) validate() error {
 func Fleet(workers []entropy.WorkerInfo) (fleet []Kind) {
 	for i := range workers {
 		w := &workers[i]
-		if w.State == entropy.WorkerLeft {
+		if w.State == jobs.WorkerLeft {
 			continue
 		}
 		r := w.Resources
 		fleet = append(fleet, Kind{Count: 1, Name: string(w.ID), Slots: w.Capacity(), CPUs: r[entropy.ResourceCPU],
-			GPUs: r[entropy.ResourceGPU] / entropy.Unit * entropy.Unit, Memory: r[entropy.ResourceMemory]})
+			GPUs: r[jobs.ResourceGPU] / entropy.Unit * entropy.Unit, Memory: r[jobs.ResourceMemory]})
 	}
 	return fleet
 }
@@ -138,7 +139,7 @@ func ParseFleet(text string) (fleet []Kind, err error) {
 			case name == "slots":
 				k.Slots, err = strconv.Atoi(value)
 			case to != nil:
-				*to, err = entropy.ParseAmount(value)
+				*to, err = jobs.ParseAmount(value)
 			default:
 				err = fmt.Errorf("it has slots, cpus, mem, gpus, rack and name")
 			}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // host is a worker's true state, independent of the policy's view.
@@ -20,7 +21,7 @@ type host struct {
 // cluster holds all workers. With Config.Spread they are merged into one.
 type cluster struct {
 	hosts []host
-	seen  []entropy.Worker // the workers as reported to the policy
+	seen  []jobs.Worker // the workers as reported to the policy
 	names []entropy.WorkerID
 	index map[entropy.WorkerID]int
 	total Kind // combined capacity
@@ -47,14 +48,14 @@ func newCluster(c *Config) *cluster {
 		h := &l.hosts[i]
 		r := entropy.Resources{entropy.ResourceCPU: h.CPUs}
 		if h.GPUs > 0 {
-			r[entropy.ResourceGPU] = h.GPUs
+			r[jobs.ResourceGPU] = h.GPUs
 		}
 		if h.Memory > 0 {
-			r[entropy.ResourceMemory] = h.Memory
+			r[jobs.ResourceMemory] = h.Memory
 		}
 		l.names = append(l.names, entropy.WorkerID(cmp.Or(h.Name, string(workerName(i)))))
 		l.index[l.names[i]] = i
-		l.seen = append(l.seen, entropy.Worker{ID: l.names[i], State: entropy.WorkerAlive, Slots: h.Slots, Resources: r})
+		l.seen = append(l.seen, jobs.Worker{ID: l.names[i], State: jobs.WorkerAlive, Slots: h.Slots, Resources: r})
 	}
 	return l
 }
@@ -68,7 +69,7 @@ func (l *cluster) able(j *Job) bool {
 
 // take allocates the resources that a policy chose. It checks that they are free, because the policy may be
 // third-party code.
-func (l *cluster) take(w int, j *Job, gpus []entropy.GPUShare) error {
+func (l *cluster) take(w int, j *Job, gpus []jobs.GPUShare) error {
 	h := &l.hosts[w]
 	switch {
 	case h.down > 0:
@@ -95,7 +96,7 @@ func (l *cluster) take(w int, j *Job, gpus []entropy.GPUShare) error {
 }
 
 // hold allocates a job's resources if sign is 1, and frees them if it is -1.
-func (l *cluster) hold(w int, j *Job, gpus []entropy.GPUShare, sign entropy.Amount) {
+func (l *cluster) hold(w int, j *Job, gpus []jobs.GPUShare, sign entropy.Amount) {
 	h := &l.hosts[w]
 	h.slots -= int(sign)
 	h.cpus -= sign * j.CPUs

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // command is what every simulated job runs.
@@ -22,7 +23,7 @@ func (r *run) newJob(i int) *entropy.Job {
 		s.RunTimeout = entropy.Duration(max(row.Estimate, row.Runtime))
 	}
 	j := &entropy.Job{ID: entropy.JobID(strconv.Itoa(i))}
-	d, err := j.Decide(entropy.Submit{Spec: s, SpecHash: "simulated"}, epoch.Add(r.results[i].Submitted))
+	d, err := j.Decide(jobs.Submit{Spec: s, SpecHash: "simulated"}, epoch.Add(r.results[i].Submitted))
 	r.apply(j, d, err)
 	return j
 }
@@ -35,8 +36,8 @@ func (r *run) needs(row *Job) entropy.Resources {
 	}
 	if r.specs[key] == nil {
 		n := make(entropy.Resources)
-		for name, amount := range map[string]entropy.Amount{entropy.ResourceCPU: row.CPUs, entropy.ResourceGPU: row.GPUs, entropy.ResourceMemory: row.Memory} {
-			if amount > 0 && (name != entropy.ResourceMemory || r.total.Memory > 0) {
+		for name, amount := range map[string]entropy.Amount{entropy.ResourceCPU: row.CPUs, jobs.ResourceGPU: row.GPUs, jobs.ResourceMemory: row.Memory} {
+			if amount > 0 && (name != jobs.ResourceMemory || r.total.Memory > 0) {
 				n[name] = amount
 			}
 		}
@@ -46,13 +47,13 @@ func (r *run) needs(row *Job) entropy.Resources {
 }
 
 // decide runs a command through the job's Decide and Apply at the current time.
-func (r *run) decide(j *entropy.Job, cmd entropy.JobCommand) {
+func (r *run) decide(j *entropy.Job, cmd jobs.JobCommand) {
 	d, err := j.Decide(cmd, r.wall())
 	r.apply(j, d, err)
 }
 
 // apply applies a decision's events. Any error is a bug, so it panics.
-func (r *run) apply(j *entropy.Job, d entropy.Decision, err error) {
+func (r *run) apply(j *entropy.Job, d jobs.Decision, err error) {
 	for k := range d.Events {
 		if err == nil {
 			err = j.Apply(d.Events[k])
@@ -64,15 +65,15 @@ func (r *run) apply(j *entropy.Job, d entropy.Decision, err error) {
 }
 
 // start begins an attempt on worker w. Its resources must already be allocated.
-func (r *run) start(i, w int, res entropy.Resources, gpus []entropy.GPUShare) {
+func (r *run) start(i, w int, res entropy.Resources, gpus []jobs.GPUShare) {
 	j := r.kept[i]
 	if j == nil {
 		j = r.newJob(i)
 	}
 	delete(r.kept, i)
 	id := entropy.AssignmentID(string(j.ID) + "." + strconv.Itoa(j.Attempt+1))
-	r.decide(j, entropy.Assign{AssignmentID: id, WorkerID: r.names[w], Incarnation: 1, TTL: leaseTTL, Resources: res, GPUs: gpus})
-	r.decide(j, entropy.Ack{AssignmentID: id, WorkerID: r.names[w]})
+	r.decide(j, jobs.Assign{AssignmentID: id, WorkerID: r.names[w], Incarnation: 1, TTL: leaseTTL, Resources: res, GPUs: gpus})
+	r.decide(j, jobs.Ack{AssignmentID: id, WorkerID: r.names[w]})
 	r.planner.Sync(j, r.wall())
 	r.queued--
 	a := &attempt{job: j, worker: w, gpus: gpus, started: r.now}
@@ -131,12 +132,12 @@ func (r *run) strike(i int, a *attempt, notice time.Duration) {
 func (r *run) lose(i int, a *attempt) {
 	delete(r.live, i)
 	r.hold(a.worker, &r.jobs[i], a.gpus, -1)
-	if r.hosts[a.worker].down > 0 && r.seen[a.worker].State == entropy.WorkerAlive {
+	if r.hosts[a.worker].down > 0 && r.seen[a.worker].State == jobs.WorkerAlive {
 		lost := r.seen[a.worker]
-		lost.State = entropy.WorkerLost
+		lost.State = jobs.WorkerLost
 		r.planner.SetWorker(&lost)
 	}
-	r.decide(a.job, entropy.EndLease{AssignmentID: a.job.Lease.AssignmentID, Cause: entropy.CauseLeaseExpired, Uncounted: true, Eligible: len(r.hosts)})
+	r.decide(a.job, jobs.EndLease{AssignmentID: a.job.Lease.AssignmentID, Cause: jobs.CauseLeaseExpired, Uncounted: true, Eligible: len(r.hosts)})
 	r.next(i, a.job)
 	r.markFree(a.worker)
 }
@@ -170,18 +171,18 @@ func (r *run) fails(i, attempt int) (bool, float64) {
 func (r *run) end(i int, a *attempt, preempted bool) {
 	delete(r.live, i)
 	j := a.job
-	c := entropy.Completion{JobID: j.ID, AssignmentID: j.Lease.AssignmentID, SpoolID: "s", CompletionSeq: r.seq, Outcome: entropy.OutcomeSucceeded}
+	c := jobs.Completion{JobID: j.ID, AssignmentID: j.Lease.AssignmentID, SpoolID: "s", CompletionSeq: r.seq, Outcome: jobs.OutcomeSucceeded}
 	fails, _ := r.fails(i, r.results[i].Attempts)
 	switch {
 	case preempted:
-		c.Outcome, c.Reason = entropy.OutcomeStopped, entropy.ReasonPreempt
+		c.Outcome, c.Reason = jobs.OutcomeStopped, entropy.ReasonPreempt
 		r.sum.Preemptions++
 		r.cut(i, a)
 	case fails:
-		c.Outcome, c.Reason = entropy.OutcomeFailed, entropy.ReasonExit
+		c.Outcome, c.Reason = jobs.OutcomeFailed, entropy.ReasonExit
 		r.cut(i, a)
 	}
-	r.decide(j, entropy.Complete{Completion: c, WorkerID: r.names[a.worker]})
+	r.decide(j, jobs.Complete{Completion: c, WorkerID: r.names[a.worker]})
 	r.meter.use(r, i, -1)
 	r.hold(a.worker, &r.jobs[i], a.gpus, -1)
 	r.next(i, j)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
@@ -99,7 +100,7 @@ func span(text string) (time.Duration, error) {
 	if x, err := strconv.ParseFloat(text, 64); err == nil && x >= 0 && x < swfMaxRuntime {
 		return fromSeconds(x), nil
 	}
-	d, err := entropy.ParseDuration(text)
+	d, err := core.ParseDuration(text)
 	if err != nil || d < 0 {
 		return 0, fmt.Errorf("%q is no time; it is seconds, or as in 90s, 2h or 1d", text)
 	}

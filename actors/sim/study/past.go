@@ -8,25 +8,26 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Past converts a real cluster's finished jobs to a workload, with the same results and summary as a study. Times are
 // relative to the given start time; jobs created earlier are omitted.
-func Past(jobs []*entropy.Job, from time.Time) (Workload, []Result, Summary) {
-	jobs = slices.DeleteFunc(slices.Clone(jobs), func(j *entropy.Job) bool {
+func Past(list []*entropy.Job, from time.Time) (Workload, []Result, Summary) {
+	list = slices.DeleteFunc(slices.Clone(list), func(j *entropy.Job) bool {
 		return !j.State.Terminal() || j.FinishedAt == nil || j.CreatedAt.Before(from)
 	})
-	slices.SortStableFunc(jobs, func(a, b *entropy.Job) int {
+	slices.SortStableFunc(list, func(a, b *entropy.Job) int {
 		return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID))
 	})
-	w, results := make(Workload, len(jobs)), make([]Result, len(jobs))
-	number := make(map[entropy.JobID]int, len(jobs))
+	w, results := make(Workload, len(list)), make([]Result, len(list))
+	number := make(map[entropy.JobID]int, len(list))
 	sum := Summary{Policy: "the lab"}
 	var silence time.Duration
-	for i, j := range jobs {
+	for i, j := range list {
 		r := j.Spec.Resources
 		w[i] = Job{ID: string(j.ID), Submit: j.CreatedAt.Sub(from), Estimate: j.Spec.RunTimeout.D(),
-			CPUs: r[entropy.ResourceCPU], GPUs: r[entropy.ResourceGPU], Memory: r[entropy.ResourceMemory],
+			CPUs: r[entropy.ResourceCPU], GPUs: r[jobs.ResourceGPU], Memory: r[jobs.ResourceMemory],
 			Priority: j.Spec.Priority, Tenant: j.Spec.Tenant, Queue: j.Spec.Queue}
 		if len(j.Spec.After) > 0 {
 			w[i].After = number[j.Spec.After[len(j.Spec.After)-1].Job]
@@ -73,7 +74,7 @@ func (r *Result) attempt(a *entropy.Attempt, from time.Time, j *Job, sum *Summar
 		sum.Struck++
 		sum.strikes = append(sum.strikes, max(0, end-start))
 		r.struck = end
-	case entropy.EndPreempted:
+	case jobs.EndPreempted:
 		sum.Preemptions++
 	}
 	r.Lost += max(0, end-start)
@@ -98,14 +99,14 @@ func Outages(events []entropy.Event, from, until time.Time, notice time.Duration
 		_, name := entropy.SplitEntity(e.EntityID)
 		since, lost := open[name]
 		switch e.Type {
-		case entropy.WorkerWentLost:
+		case jobs.WorkerWentLost:
 			open[name] = e.TS.Add(-notice)
-		case entropy.WorkerReturned, entropy.WorkerRegistered:
+		case jobs.WorkerReturned, jobs.WorkerRegistered:
 			if lost {
 				add(name, since, e.TS)
 				delete(open, name)
 			}
-		case entropy.WorkerDeparted:
+		case jobs.WorkerDeparted:
 			delete(open, name)
 		}
 	}

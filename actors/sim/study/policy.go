@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 	"github.com/entropy-fabric/entropy/actors/sim"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Policy makes a planner, at the start of a workload.
@@ -128,7 +129,7 @@ type node struct {
 type hold struct {
 	node      *node
 	resources entropy.Resources
-	gpus      []entropy.GPUShare
+	gpus      []jobs.GPUShare
 	confirmed bool
 }
 
@@ -136,12 +137,12 @@ type hold struct {
 func (o *ordered) SetPolicy(p *entropy.Policy, _ time.Time) { o.policy = p }
 
 // SetWorker implements [sim.Planner]. For a known worker it updates only the availability.
-func (o *ordered) SetWorker(w *entropy.Worker) {
+func (o *ordered) SetWorker(w *jobs.Worker) {
 	if n := o.nodes[w.ID]; n != nil {
 		n.away, n.fresh = !w.Schedulable(), true
 		return
 	}
-	n := &node{slots: w.Capacity(), free: maps.Clone(w.Resources), gpus: make([]entropy.Amount, w.Resources[entropy.ResourceGPU]/entropy.Unit), fresh: true}
+	n := &node{slots: w.Capacity(), free: maps.Clone(w.Resources), gpus: make([]entropy.Amount, w.Resources[jobs.ResourceGPU]/entropy.Unit), fresh: true}
 	for i := range n.gpus {
 		n.gpus[i] = entropy.Unit
 	}
@@ -200,7 +201,7 @@ func (o *ordered) release(id entropy.JobID, h hold) {
 	delete(o.held, id)
 }
 
-func (n *node) change(res entropy.Resources, gpus []entropy.GPUShare, sign int) {
+func (n *node) change(res entropy.Resources, gpus []jobs.GPUShare, sign int) {
 	n.slots += sign
 	for name, amount := range res {
 		n.free[name] += entropy.Amount(sign) * amount
@@ -225,7 +226,7 @@ func (o *ordered) Pick(w entropy.WorkerID, want int, _ time.Time) (out []planner
 		if e == nil {
 			return out
 		}
-		gpus, ok := n.shares(e.class.need[entropy.ResourceGPU])
+		gpus, ok := n.shares(e.class.need[jobs.ResourceGPU])
 		if !ok || !n.free.Fits(e.class.need) {
 			return out // strict: the head of the queue does not fit here
 		}
@@ -244,7 +245,7 @@ func (o *ordered) next(n *node) (best *entry) {
 			continue
 		}
 		if !o.strict {
-			if _, ok := n.shares(c.need[entropy.ResourceGPU]); !ok || !n.free.Fits(c.need) {
+			if _, ok := n.shares(c.need[jobs.ResourceGPU]); !ok || !n.free.Fits(c.need) {
 				continue
 			}
 		}
@@ -254,7 +255,7 @@ func (o *ordered) next(n *node) (best *entry) {
 }
 
 // shares allocates GPUs: whole ones by lowest index, and a fraction by best fit.
-func (n *node) shares(amount entropy.Amount) (out []entropy.GPUShare, ok bool) {
+func (n *node) shares(amount entropy.Amount) (out []jobs.GPUShare, ok bool) {
 	if amount == 0 {
 		return nil, true
 	}
@@ -265,11 +266,11 @@ func (n *node) shares(amount entropy.Amount) (out []entropy.GPUShare, ok bool) {
 				best = i
 			}
 		}
-		return []entropy.GPUShare{{Index: best, Amount: amount}}, best >= 0
+		return []jobs.GPUShare{{Index: best, Amount: amount}}, best >= 0
 	}
 	for i, free := range n.gpus {
 		if free == entropy.Unit && len(out) < int(amount/entropy.Unit) {
-			out = append(out, entropy.GPUShare{Index: i, Amount: entropy.Unit})
+			out = append(out, jobs.GPUShare{Index: i, Amount: entropy.Unit})
 		}
 	}
 	return out, len(out) == int(amount/entropy.Unit)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/sim"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/minheap"
 )
 
@@ -53,7 +54,7 @@ type demand struct{ cpus, gpus, memory entropy.Amount }
 type attempt struct {
 	job     *entropy.Job
 	worker  int
-	gpus    []entropy.GPUShare
+	gpus    []jobs.GPUShare
 	started time.Duration
 	ends    time.Duration // end time unless interrupted
 	number  uint64        // sequence number of its end event; others are stale
@@ -214,7 +215,7 @@ func (r *run) happen(e event) {
 		}
 	case woken:
 		j := r.kept[e.job]
-		r.decide(j, entropy.Wake{})
+		r.decide(j, jobs.Wake{})
 		r.queued++
 		r.planner.Sync(j, r.wall())
 	case outage:
@@ -330,7 +331,7 @@ func (r *run) preempt() {
 		if a == nil || a.preempt || a.struck {
 			continue
 		}
-		r.decide(a.job, entropy.Preempt{AssignmentID: p.Assignment})
+		r.decide(a.job, jobs.Preempt{AssignmentID: p.Assignment})
 		r.planner.Sync(a.job, r.wall())
 		a.preempt = true
 		if end := a.started + r.length(i); r.now+r.cfg.Grace < end { // else it ends by itself first

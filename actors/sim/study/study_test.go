@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 	"github.com/entropy-fabric/entropy/actors/sim"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -248,7 +249,7 @@ func TestOvercommit(t *testing.T) {
 type generous struct{}
 
 func (generous) SetPolicy(*entropy.Policy, time.Time)       {}
-func (generous) SetWorker(*entropy.Worker)                  {}
+func (generous) SetWorker(*jobs.Worker)                     {}
 func (generous) Sync(*entropy.Job, time.Time)               {}
 func (generous) Undo(entropy.JobID, time.Time)              {}
 func (generous) Reserve(time.Time)                          {}
@@ -504,18 +505,18 @@ func BenchmarkMillion(b *testing.B) {
 // proves that Past converts a cluster's job history into a workload and its results.
 func TestPast(t *testing.T) {
 	at := func(n float64) *time.Time { x := epoch.Add(s(n)); return &x }
-	jobs := []*entropy.Job{
+	list := []*entropy.Job{
 		{ID: "b", State: entropy.Succeeded, CreatedAt: *at(5), FinishedAt: at(130), Spec: entropy.JobSpec{Tenant: "x", After: []entropy.Dependency{{Job: "a"}}, Resources: entropy.Resources{"cpu": 2000}, RunTimeout: entropy.Duration(s(200))},
 			Attempts: []entropy.Attempt{{WorkerID: "lab-1", StartedAt: at(10), EndedAt: at(45), SilentSince: at(30), End: entropy.EndLost}, {WorkerID: "lab-2", StartedAt: at(50), EndedAt: at(130), End: entropy.EndSucceeded}}},
 		{ID: "a", State: entropy.Succeeded, CreatedAt: *at(0), FinishedAt: at(4), Attempts: []entropy.Attempt{{WorkerID: "lab-2", StartedAt: at(1), EndedAt: at(4), End: entropy.EndSucceeded}}},
 		{ID: "c", State: entropy.Running, CreatedAt: *at(6)},
 	}
-	w, results, sum := Past(jobs, epoch)
+	w, results, sum := Past(list, epoch)
 	if len(w) != 2 || w[1].After != 1 || w[1].Runtime != s(80) || w[1].Estimate != s(200) || w[1].CPUs != 2000 || results[1].Lost != s(20) || sum.Struck != 1 || sum.MeanRecovery != s(20) || sum.Notice != s(15) ||
 		sum.MeanWait != s(3) {
 		t.Errorf("%+v\n%+v\n%+v", w, results, sum)
 	}
-	events := []entropy.Event{{Type: entropy.WorkerWentLost, EntityID: "worker:lab-1", TS: *at(45)}, {Type: entropy.WorkerReturned, EntityID: "worker:lab-1", TS: *at(100)}, {Type: entropy.WorkerWentLost, EntityID: "worker:lab-2", TS: *at(110)}}
+	events := []entropy.Event{{Type: jobs.WorkerWentLost, EntityID: "worker:lab-1", TS: *at(45)}, {Type: jobs.WorkerReturned, EntityID: "worker:lab-1", TS: *at(100)}, {Type: jobs.WorkerWentLost, EntityID: "worker:lab-2", TS: *at(110)}}
 	if all := Outages(events, epoch, *at(200), s(15)); !slices.Equal(all, []Outage{{s(30), s(70), "lab-1", ""}, {s(95), s(105), "lab-2", ""}}) {
 		t.Errorf("%+v", all)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
@@ -103,7 +104,7 @@ func readRow(row []string, at map[string]int, known map[string]int) (j Job, err 
 		CPUs: entropy.Amount(number("cpus", 1e9) * float64(entropy.Unit)), GPUs: entropy.Amount(number("gpus", 1e9) * float64(entropy.Unit)),
 		Tenant: text("tenant"), Queue: text("queue")}
 	if m := text("mem"); m != "" && err == nil {
-		if j.Memory, err = entropy.ParseAmount(m); err != nil {
+		if j.Memory, err = jobs.ParseAmount(m); err != nil {
 			err = fmt.Errorf("mem is %q; it is a size as in 64Gi", m)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Job is one job of a workload. Times count from the start of the workload.
@@ -40,8 +41,8 @@ func (w Workload) Validate() error {
 			return entropy.Errorf(entropy.CodeInvalid, "job %d has no ID", i+1)
 		case j.Submit < 0 || j.Runtime < 0 || j.Estimate < 0 || j.Think < 0 || j.CPUs < 0 || j.GPUs < 0 || j.Memory < 0:
 			return entropy.Errorf(entropy.CodeInvalid, "job %s: a negative time or resource", j.ID)
-		case j.Priority < entropy.MinPriority || j.Priority > entropy.MaxPriority:
-			return entropy.Errorf(entropy.CodeInvalid, "job %s: priority %d is not in %d to %d", j.ID, j.Priority, entropy.MinPriority, entropy.MaxPriority)
+		case j.Priority < jobs.MinPriority || j.Priority > jobs.MaxPriority:
+			return entropy.Errorf(entropy.CodeInvalid, "job %s: priority %d is not in %d to %d", j.ID, j.Priority, jobs.MinPriority, jobs.MaxPriority)
 		case j.After < 0 || j.After > i:
 			return entropy.Errorf(entropy.CodeInvalid, "job %s waits for job %d, which does not come before it", j.ID, j.After)
 		case i > 0 && j.Submit < w[i-1].Submit:

@@ -13,6 +13,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 	"github.com/entropy-fabric/entropy/internal/format/yamlfile"
 )
@@ -82,7 +84,7 @@ func (p *Policy) validate(file string) error {
 		if !filepath.IsAbs(c.Path) {
 			return bad("the command path %q is not absolute", c.Path)
 		}
-		if c.SHA256 != "" && !entropy.ValidSHA256(c.SHA256) {
+		if c.SHA256 != "" && !core.ValidSHA256(c.SHA256) {
 			return bad("%s: %q is not a SHA-256 in lower-case hex", c.Path, c.SHA256)
 		}
 	}
@@ -134,7 +136,7 @@ func (f *File) Policy() (*Policy, error) {
 }
 
 // Check calls [Policy.Check] on the current policy. It returns CodeUnavailable if the file is unreadable or invalid.
-func (f *File) Check(a *entropy.Assignment, program string) (exact.Run, error) {
+func (f *File) Check(a *jobs.Assignment, program string) (exact.Run, error) {
 	p, err := f.Policy()
 	if err != nil {
 		return exact.Run{}, entropy.Errorf(entropy.CodeUnavailable, "this worker runs no jobs until its allowlist is fixed: %s", entropy.AsError(err).Message)

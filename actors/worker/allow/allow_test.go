@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // bench is a test fixture: a directory of programs, and an allowlist for them.
@@ -74,8 +75,8 @@ max_mem: 16G
 }
 
 // job returns an assignment that runs a program. In args, DIR is replaced with the fixture's directory.
-func (b *bench) job(program string, args ...string) *entropy.Assignment {
-	a := &entropy.Assignment{Resources: entropy.Resources{"mem": 1 << 30 * entropy.Unit}}
+func (b *bench) job(program string, args ...string) *jobs.Assignment {
+	a := &jobs.Assignment{Resources: entropy.Resources{"mem": 1 << 30 * entropy.Unit}}
 	a.Spec = entropy.JobSpec{Command: []string{program}, RunTimeout: entropy.Duration(time.Hour), Tenant: "vision"}
 	for _, arg := range args {
 		a.Spec.Command = append(a.Spec.Command, strings.ReplaceAll(arg, "DIR", b.dir))
@@ -85,7 +86,7 @@ func (b *bench) job(program string, args ...string) *entropy.Assignment {
 
 // wants checks that the allowlist refuses an assignment with an error that contains the given text. If the text is
 // empty, the assignment must be allowed.
-func (b *bench) wants(t *testing.T, name string, a *entropy.Assignment, says string) exact.Run {
+func (b *bench) wants(t *testing.T, name string, a *jobs.Assignment, says string) exact.Run {
 	t.Helper()
 	program := a.Spec.Command[0]
 	if !strings.HasPrefix(program, ".") && !filepath.IsAbs(program) {
@@ -154,23 +155,23 @@ func TestSurroundings(t *testing.T) {
 	b := newBench(t)
 	b.link(t, b.path("away"), "data/out")
 	for name, c := range map[string]struct {
-		edit func(a *entropy.Assignment)
+		edit func(a *jobs.Assignment)
 		says string
 	}{
-		"variables":             {func(a *entropy.Assignment) { a.Spec.Env = map[string]string{"LAB_ID": "1", "OMP_NUM_THREADS": "2"} }, ""},
-		"a directory":           {func(a *entropy.Assignment) { a.Spec.Cwd = b.path("data/job") }, ""},
-		"a link out of it":      {func(a *entropy.Assignment) { a.Spec.Cwd = b.path("data/out") }, "the working directory"},
-		"one beside it":         {func(a *entropy.Assignment) { a.Spec.Cwd = b.path("away") }, "the working directory"},
-		"up and out":            {func(a *entropy.Assignment) { a.Spec.Cwd = b.path("data") + "/../.." }, "the working directory"},
-		"through the root":      {func(a *entropy.Assignment) { a.Spec.Cwd = "/proc/self/root/etc" }, "the working directory"},
-		"an image":              {func(a *entropy.Assignment) { a.Spec.Image = "registry.lab/torch:1" }, ""},
-		"another image":         {func(a *entropy.Assignment) { a.Spec.Image = "docker.io/torch:1" }, "the image"},
-		"another tenant":        {func(a *entropy.Assignment) { a.Spec.Tenant = "sound" }, "tenant sound"},
-		"no end":                {func(a *entropy.Assignment) { a.Spec.RunTimeout = 0 }, "run timeout"},
-		"too long":              {func(a *entropy.Assignment) { a.Spec.RunTimeout = entropy.Duration(3 * time.Hour) }, "run timeout"},
-		"too much memory":       {func(a *entropy.Assignment) { a.Resources["mem"] *= 64 }, "--mem"},
-		"memory without a word": {func(a *entropy.Assignment) { a.Resources = nil }, "--mem"},
-		"a handler": {func(a *entropy.Assignment) {
+		"variables":             {func(a *jobs.Assignment) { a.Spec.Env = map[string]string{"LAB_ID": "1", "OMP_NUM_THREADS": "2"} }, ""},
+		"a directory":           {func(a *jobs.Assignment) { a.Spec.Cwd = b.path("data/job") }, ""},
+		"a link out of it":      {func(a *jobs.Assignment) { a.Spec.Cwd = b.path("data/out") }, "the working directory"},
+		"one beside it":         {func(a *jobs.Assignment) { a.Spec.Cwd = b.path("away") }, "the working directory"},
+		"up and out":            {func(a *jobs.Assignment) { a.Spec.Cwd = b.path("data") + "/../.." }, "the working directory"},
+		"through the root":      {func(a *jobs.Assignment) { a.Spec.Cwd = "/proc/self/root/etc" }, "the working directory"},
+		"an image":              {func(a *jobs.Assignment) { a.Spec.Image = "registry.lab/torch:1" }, ""},
+		"another image":         {func(a *jobs.Assignment) { a.Spec.Image = "docker.io/torch:1" }, "the image"},
+		"another tenant":        {func(a *jobs.Assignment) { a.Spec.Tenant = "sound" }, "tenant sound"},
+		"no end":                {func(a *jobs.Assignment) { a.Spec.RunTimeout = 0 }, "run timeout"},
+		"too long":              {func(a *jobs.Assignment) { a.Spec.RunTimeout = entropy.Duration(3 * time.Hour) }, "run timeout"},
+		"too much memory":       {func(a *jobs.Assignment) { a.Resources["mem"] *= 64 }, "--mem"},
+		"memory without a word": {func(a *jobs.Assignment) { a.Resources = nil }, "--mem"},
+		"a handler": {func(a *jobs.Assignment) {
 			a.Spec.Command, a.Spec.Handler, a.Spec.RunTimeout = []string{"x"}, "resize", 0
 		}, "run timeout"},
 	} {
@@ -224,9 +225,9 @@ func TestFileChanges(t *testing.T) {
 // allowlist must therefore permit guests explicitly. Its other rules, such as the list of tenants, still apply.
 func TestGuests(t *testing.T) {
 	b := newBench(t)
-	guest := func() *entropy.Assignment {
+	guest := func() *jobs.Assignment {
 		a := b.job("/nowhere/mpirun")
-		a.Rank, a.Spec.Nodes = 1, &entropy.Nodes{Most: 2, Launch: entropy.LaunchFirst}
+		a.Rank, a.Spec.Nodes = 1, &entropy.Nodes{Most: 2, Launch: jobs.LaunchFirst}
 		return a
 	}
 	b.wants(t, "a guest", guest(), "guests: true")

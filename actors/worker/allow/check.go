@@ -13,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/rights"
@@ -25,7 +26,7 @@ func refused(format string, args ...any) error {
 // Check returns the approved program and directory of an assignment, or an error if the policy refuses it.
 // program is the resolved path of its command: relative for a file uploaded with the job, and empty if there is
 // no file to check, as for a handler.
-func (p *Policy) Check(a *entropy.Assignment, program string) (r exact.Run, err error) {
+func (p *Policy) Check(a *jobs.Assignment, program string) (r exact.Run, err error) {
 	spec := &a.Spec
 	if err := p.checkUser(a); err != nil {
 		return r, err
@@ -110,8 +111,8 @@ func (p *Policy) AllowsDirectory(dir string) bool {
 	return err == nil && p.containsDir(real)
 }
 
-func (p *Policy) checkUser(a *entropy.Assignment) error {
-	tenant := cmp.Or(a.Spec.Tenant, entropy.DefaultTenant)
+func (p *Policy) checkUser(a *jobs.Assignment) error {
+	tenant := cmp.Or(a.Spec.Tenant, jobs.DefaultTenant)
 	name, person := rights.User(a.Submitter)
 	if p.Users == nil || anyMatch(p.Users, "tenant:"+tenant) || person && anyMatch(p.Users, name) {
 		return nil
@@ -123,14 +124,14 @@ func (p *Policy) checkUser(a *entropy.Assignment) error {
 }
 
 // checkLimits checks the job's requests against the policy's maximums. An omitted request counts as unlimited.
-func (p *Policy) checkLimits(a *entropy.Assignment) error {
+func (p *Policy) checkLimits(a *jobs.Assignment) error {
 	if t := a.Spec.RunTimeout; p.MaxTime > 0 && (t == 0 || t > p.MaxTime) {
 		return refused("jobs without a run timeout of at most %s", p.MaxTime)
 	}
 	if n := a.Resources[entropy.ResourceCPU]; p.MaxCPUs > 0 && (n == 0 || n > p.MaxCPUs) {
 		return refused("jobs without --cpus of at most %s", p.MaxCPUs)
 	}
-	if n := a.Resources[entropy.ResourceMemory]; p.MaxMem > 0 && (n == 0 || n > p.MaxMem) {
+	if n := a.Resources[jobs.ResourceMemory]; p.MaxMem > 0 && (n == 0 || n > p.MaxMem) {
 		return refused("jobs without --mem of at most %s bytes", p.MaxMem)
 	}
 	return nil

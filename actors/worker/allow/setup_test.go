@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func TestASetupWithFilesNeedsShipped(t *testing.T) {
@@ -17,7 +18,7 @@ func TestASetupWithFilesNeedsShipped(t *testing.T) {
 		spec.Command, spec.Setup = []string{"/bin/sh", "-c", "install"}, &entropy.Setup{Command: "install"}
 		for _, shipped := range []bool{false, true} {
 			p := Policy{Shipped: shipped, Commands: []Command{{Path: "/bin/sh", Interpreter: true, Args: spec.Command[1:]}}}
-			if _, err := p.Check(&entropy.Assignment{Spec: spec}, "/bin/sh"); (err == nil) != (shipped || name == "no files") {
+			if _, err := p.Check(&jobs.Assignment{Spec: spec}, "/bin/sh"); (err == nil) != (shipped || name == "no files") {
 				t.Errorf("%s with shipped: %t: %v", name, shipped, err)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 	"github.com/entropy-fabric/entropy/internal/files/floor"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -43,7 +44,7 @@ func (c *Cache) Adopt(artifacts []entropy.Artifact, disposable string, open func
 	var all []adoption
 	var size, copies int64
 	for i, a := range artifacts {
-		if a.Size < tree.LargeFile || !entropy.ValidSHA256(a.SHA256) || copies == maxCopies || size+a.Size > c.resultRoom() {
+		if a.Size < tree.LargeFile || !core.ValidSHA256(a.SHA256) || copies == maxCopies || size+a.Size > c.resultRoom() {
 			continue
 		}
 		e := c.expect(a.SHA256)

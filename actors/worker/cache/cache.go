@@ -24,6 +24,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/transfer"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -136,14 +137,14 @@ func (c *Cache) recover() error {
 
 // measure sets e.size from disk, and reports whether name is a valid entry.
 func (c *Cache) measure(name string, info os.FileInfo, e *entry) bool {
-	if hash, ok := strings.CutPrefix(name, treePrefix); ok && entropy.ValidSHA256(hash) {
+	if hash, ok := strings.CutPrefix(name, treePrefix); ok && core.ValidSHA256(hash) {
 		return c.readSummary(name, e)
 	}
 	e.size = info.Size()
-	return entropy.ValidSHA256(name) && info.Mode().IsRegular()
+	return core.ValidSHA256(name) && info.Mode().IsRegular()
 }
 
-// Source opens content by its hash, as [entropy.WorkerService] OpenBlob does.
+// Source opens content by its hash, as [service.WorkerService] OpenBlob does.
 type Source func(ctx context.Context, sha256 string) (io.ReadCloser, error)
 
 // Get returns the path of the file with the given hash, downloading it on a cache miss. The file remains until
@@ -163,7 +164,7 @@ func (c *Cache) File(ctx context.Context, hash string, size int64, from RangeSou
 }
 
 func (c *Cache) acquireFile(ctx context.Context, hash string, size int64, from RangeSource) (*entry, error) {
-	if !entropy.ValidSHA256(hash) { // the hash becomes a file name
+	if !core.ValidSHA256(hash) { // the hash becomes a file name
 		return nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a SHA-256", hash)
 	}
 	return c.acquire(ctx, hash, func(ctx context.Context) (int64, error) { return size, c.fetch(ctx, hash, size, from) })
@@ -329,7 +330,7 @@ func (c *Cache) remove(x candidate) (moved string, ok bool) {
 		moved = x.Path + ".old-" + entropy.NewID()
 		return moved, os.Rename(x.Path, moved) == nil
 	}
-	isFile := entropy.ValidSHA256(x.name)
+	isFile := core.ValidSHA256(x.name)
 	// Removing a file that a tree links to would free nothing. A new result is linked only from its workspace.
 	if isFile && !c.entries[x.name].unasked && linked(x.Path) {
 		return "", false

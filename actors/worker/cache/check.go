@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -62,7 +63,7 @@ func (c *Cache) drop(name string, e *entry) (moved string, ok bool) {
 	if inUse, err := c.conf.Jobs.InUse(); err != nil || inUse[c.path(name)] || e.users > 0 {
 		return "", false
 	}
-	if entropy.ValidSHA256(name) {
+	if core.ValidSHA256(name) {
 		_ = os.Remove(c.path(name)) // remove reports a failure
 	}
 	return c.remove(candidate{name, workspace.Cached{Path: c.path(name), Size: e.size}})
@@ -70,7 +71,7 @@ func (c *Cache) drop(name string, e *entry) (moved string, ok bool) {
 
 // intact reports whether an entry still matches its hashes. It skips content beyond maxCheckedBytes and maxCheckedFiles.
 func (c *Cache) intact(name string, size int64) bool {
-	if entropy.ValidSHA256(name) {
+	if core.ValidSHA256(name) {
 		return size > maxCheckedBytes || hasContent(name, c.path(name))
 	}
 	layer := workspace.Layer(c.path(name))

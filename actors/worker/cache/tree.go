@@ -19,6 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/transfer"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -39,7 +40,7 @@ const (
 // manifest, optionally followed by its modification times.
 // The tree remains until release is called and no workspace refers to it.
 func (c *Cache) Tree(ctx context.Context, hash string, manifest func() ([]byte, error), from RangeSource) (layer workspace.Layer, release func(), err error) {
-	if !entropy.ValidSHA256(hash) { // the hash becomes a file name
+	if !core.ValidSHA256(hash) { // the hash becomes a file name
 		return "", nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a SHA-256", hash)
 	}
 	name := treePrefix + hash

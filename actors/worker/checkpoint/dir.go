@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 )
@@ -68,8 +69,8 @@ type settings struct {
 
 // base describes the previous checkpoint, whose chunks the next upload can reuse.
 type base struct {
-	Seq      uint64                      `json:"seq"` // sequence number of this assignment's last commit, or 0
-	Manifest *entropy.CheckpointManifest `json:"manifest,omitempty"`
+	Seq      uint64                   `json:"seq"` // sequence number of this assignment's last commit, or 0
+	Manifest *jobs.CheckpointManifest `json:"manifest,omitempty"`
 }
 
 // Make creates the directories in an existing workspace, keeping any that already exist.
@@ -109,7 +110,7 @@ func (d Dir) Enabled() bool {
 
 func (d Dir) loadSettings() (s settings) {
 	if readJSON(d.settings(), &s) != nil || s.MaxSize <= 0 {
-		s.MaxSize = entropy.DefaultCheckpointSize
+		s.MaxSize = jobs.DefaultCheckpointSize
 	}
 	return s
 }

@@ -7,8 +7,8 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/host/system"
@@ -71,7 +71,7 @@ func (d Dir) copyDirectory(work *os.Root, running *jobcopy.Running, limit int64)
 			if err := cmp.Or(err, statErr); err != nil {
 				return err
 			}
-			if count, limit = count+1, limit-info.Size(); count > entropy.MaxCheckpointFiles || limit < 0 {
+			if count, limit = count+1, limit-info.Size(); count > jobs.MaxCheckpointFiles || limit < 0 {
 				return tooLarge
 			}
 			if dir == copyDir && !info.IsDir() { // all files in a checkpoint must belong to the job

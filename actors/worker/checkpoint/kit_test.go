@@ -14,13 +14,14 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // remote is an in-memory control plane that stores the checkpoints of one job.
 type remote struct {
 	mu        sync.Mutex
 	parts     map[string][]byte
-	committed []entropy.Checkpoint // newest first
+	committed []jobs.Checkpoint // newest first
 	refusals  []string
 	sent      int64 // bytes read from uploads
 	puts      int
@@ -37,7 +38,7 @@ func (r *remote) enter(op string) error {
 	return nil
 }
 
-func (r *remote) OfferCheckpoint(_ context.Context, o entropy.CheckpointOffer) error {
+func (r *remote) OfferCheckpoint(_ context.Context, o jobs.CheckpointOffer) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if o.Refused != "" {
@@ -46,7 +47,7 @@ func (r *remote) OfferCheckpoint(_ context.Context, o entropy.CheckpointOffer) e
 	return r.enter("offer")
 }
 
-func (r *remote) PutCheckpointPart(_ context.Context, u entropy.CheckpointUpload, in io.Reader) error {
+func (r *remote) PutCheckpointPart(_ context.Context, u jobs.CheckpointUpload, in io.Reader) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.enter("put"); err != nil {
@@ -66,7 +67,7 @@ func (r *remote) PutCheckpointPart(_ context.Context, u entropy.CheckpointUpload
 	return nil
 }
 
-func (r *remote) CommitCheckpoint(_ context.Context, c entropy.CheckpointCommit) (reply entropy.CheckpointReply, err error) {
+func (r *remote) CommitCheckpoint(_ context.Context, c jobs.CheckpointCommit) (reply jobs.CheckpointReply, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.enter("commit"); err != nil {
@@ -74,9 +75,9 @@ func (r *remote) CommitCheckpoint(_ context.Context, c entropy.CheckpointCommit)
 	}
 	b := r.parts[c.Manifest.SHA256]
 	if b == nil {
-		return entropy.CheckpointReply{Missing: []string{c.Manifest.SHA256}}, nil
+		return jobs.CheckpointReply{Missing: []string{c.Manifest.SHA256}}, nil
 	}
-	m, err := entropy.DecodeCheckpointManifest(b)
+	m, err := jobs.DecodeCheckpointManifest(b)
 	if err != nil {
 		return reply, err
 	}
@@ -92,9 +93,9 @@ func (r *remote) CommitCheckpoint(_ context.Context, c entropy.CheckpointCommit)
 		if c.Seq == r.committed[0].Seq && c.Manifest != r.committed[0].Manifest {
 			return reply, entropy.Errorf(entropy.CodeConflict, "seq %d is taken", c.Seq)
 		}
-		return entropy.CheckpointReply{Repeat: true}, nil
+		return jobs.CheckpointReply{Repeat: true}, nil
 	}
-	r.committed = append([]entropy.Checkpoint{{Attempt: 1, Seq: c.Seq, Manifest: c.Manifest, Size: m.Size(), Files: len(m.Files)}}, r.committed...)
+	r.committed = append([]jobs.Checkpoint{{Attempt: 1, Seq: c.Seq, Manifest: c.Manifest, Size: m.Size(), Files: len(m.Files)}}, r.committed...)
 	if r.lose {
 		r.lose = false
 		return reply, entropy.Errorf(entropy.CodeUnknown, "the answer was lost")

@@ -7,7 +7,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // segment is the location of one chunk in a checkpoint's files.
@@ -22,13 +22,13 @@ type plan struct {
 	*scanned
 	send   [][]segment // the new packs
 	upload int64       // total size of the new packs, in bytes
-	kept   []entropy.CheckpointPart
-	where  map[[sha256.Size]byte]entropy.Chunk // Chunk.Pack is an index into the concatenation of p.kept and p.send
+	kept   []jobs.CheckpointPart
+	where  map[[sha256.Size]byte]jobs.Chunk // Chunk.Pack is an index into the concatenation of p.kept and p.send
 }
 
 // newPlan compares a checkpoint's chunk hashes with those of the previous checkpoint, which may be nil.
-func newPlan(s *scanned, before *entropy.CheckpointManifest) *plan {
-	p := &plan{scanned: s, where: make(map[[sha256.Size]byte]entropy.Chunk)}
+func newPlan(s *scanned, before *jobs.CheckpointManifest) *plan {
+	p := &plan{scanned: s, where: make(map[[sha256.Size]byte]jobs.Chunk)}
 	if before != nil {
 		p.reuse(before)
 	}
@@ -44,10 +44,10 @@ func newPlan(s *scanned, before *entropy.CheckpointManifest) *plan {
 		at := int64(0)
 		for _, c := range s.pieces[i] {
 			if _, ok := p.where[c.sum]; !ok {
-				if size+int(c.size) > entropy.MaxCheckpointPack {
+				if size+int(c.size) > jobs.MaxCheckpointPack {
 					flush()
 				}
-				p.where[c.sum] = entropy.Chunk{SHA256: c.sum, Pack: uint32(len(p.kept) + len(p.send)), Offset: uint32(size), Size: c.size}
+				p.where[c.sum] = jobs.Chunk{SHA256: c.sum, Pack: uint32(len(p.kept) + len(p.send)), Offset: uint32(size), Size: c.size}
 				pack, size = append(pack, segment{i, at, c}), size+int(c.size)
 			}
 			at += int64(c.size)
@@ -59,8 +59,8 @@ func newPlan(s *scanned, before *entropy.CheckpointManifest) *plan {
 
 // reuse makes the plan refer to chunks that the previous checkpoint has already stored. If less than half of an old
 // pack is still needed, its chunks are uploaded again instead, so that the pack can be deleted.
-func (p *plan) reuse(before *entropy.CheckpointManifest) {
-	old := make(map[[sha256.Size]byte]entropy.Chunk)
+func (p *plan) reuse(before *jobs.CheckpointManifest) {
+	old := make(map[[sha256.Size]byte]jobs.Chunk)
 	for i := range before.Files {
 		l := before.Files[i].Chunks
 		for k := range l.Len() {
@@ -130,13 +130,13 @@ func (p *plan) build(pack []segment, buf []byte) ([]byte, error) {
 }
 
 // manifest builds the checkpoint's manifest. The argument sent identifies the uploaded packs, in the order of p.send.
-func (p *plan) manifest(sent []entropy.CheckpointPart) (*entropy.CheckpointManifest, error) {
+func (p *plan) manifest(sent []jobs.CheckpointPart) (*jobs.CheckpointManifest, error) {
 	if len(sent) != len(p.send) {
 		return nil, fmt.Errorf("%d packs of %d were sent", len(sent), len(p.send))
 	}
 	m := p.CheckpointManifest
-	m.Files = append([]entropy.CheckpointFile{}, p.Files...)
-	m.Packs = append(append([]entropy.CheckpointPart{}, p.kept...), sent...)
+	m.Files = append([]jobs.CheckpointFile{}, p.Files...)
+	m.Packs = append(append([]jobs.CheckpointPart{}, p.kept...), sent...)
 	for i, list := range p.pieces {
 		for _, x := range list {
 			m.Files[i].Chunks = m.Files[i].Chunks.Append(p.where[x.sum])
@@ -145,7 +145,7 @@ func (p *plan) manifest(sent []entropy.CheckpointPart) (*entropy.CheckpointManif
 	return &m, nil
 }
 
-func partOf(b []byte) entropy.CheckpointPart {
+func partOf(b []byte) jobs.CheckpointPart {
 	sum := sha256.Sum256(b)
-	return entropy.CheckpointPart{SHA256: hex.EncodeToString(sum[:]), Size: int64(len(b))}
+	return jobs.CheckpointPart{SHA256: hex.EncodeToString(sum[:]), Size: int64(len(b))}
 }

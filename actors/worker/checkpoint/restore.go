@@ -20,6 +20,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/transfer"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
@@ -33,7 +34,7 @@ var errDamaged = errors.New("damaged")
 // the first that is intact. If none is, the attempt starts without one. The note describes the outcome for users, and
 // is empty if there was nothing to restore. An error, such as CodeDiskFull or one from the control plane, means that a
 // retry or another worker may succeed.
-func Restore(ctx context.Context, conf Config, remote entropy.CheckpointService, from []entropy.Checkpoint) (note string, err error) {
+func Restore(ctx context.Context, conf Config, remote jobs.CheckpointService, from []jobs.Checkpoint) (note string, err error) {
 	d := conf.Dir
 	keeps := conf.Partial != ""
 	conf.Partial = cmp.Or(conf.Partial, d.staging())
@@ -106,16 +107,16 @@ func damaged(format string, args ...any) error {
 }
 
 // restore downloads one checkpoint into a directory in conf.Partial that is named after its manifest.
-func restore(ctx context.Context, conf Config, remote entropy.CheckpointService, c *entropy.Checkpoint) (*entropy.CheckpointManifest, error) {
+func restore(ctx context.Context, conf Config, remote jobs.CheckpointService, c *jobs.Checkpoint) (*jobs.CheckpointManifest, error) {
 	r := &restoring{conf: conf, remote: remote}
-	b, err := r.fetch(ctx, c.Manifest.SHA256, c.Manifest.Size, entropy.MaxCheckpointManifest)
+	b, err := r.fetch(ctx, c.Manifest.SHA256, c.Manifest.Size, jobs.MaxCheckpointManifest)
 	if err != nil {
 		return nil, err
 	}
 	if partOf(b) != c.Manifest {
 		return nil, damaged("its manifest does not match its hash")
 	}
-	m, err := entropy.DecodeCheckpointManifest(b)
+	m, err := jobs.DecodeCheckpointManifest(b)
 	if err != nil {
 		return nil, damaged("%v", err)
 	}
@@ -149,8 +150,8 @@ func hasRoom(dir string, n int64) error {
 // restoring is the state of a restore in progress.
 type restoring struct {
 	conf    Config
-	remote  entropy.CheckpointService
-	m       *entropy.CheckpointManifest
+	remote  jobs.CheckpointService
+	m       *jobs.CheckpointManifest
 	root    *os.Root
 	resumed bool // an earlier call has written some of the files
 }
@@ -182,7 +183,7 @@ func (r *restoring) fetch(ctx context.Context, sum string, size, limit int64) ([
 type place struct {
 	file   int
 	offset int64
-	entropy.Chunk
+	jobs.Chunk
 }
 
 // write creates the checkpoint's directories and files, and then fills the files one pack at a time. Each pack is
@@ -211,7 +212,7 @@ func (r *restoring) write(ctx context.Context) error {
 			meter.Add(p.Size)
 			continue
 		}
-		b, err := r.fetch(ctx, p.SHA256, p.Size, entropy.MaxCheckpointPack)
+		b, err := r.fetch(ctx, p.SHA256, p.Size, jobs.MaxCheckpointPack)
 		if err != nil {
 			return err
 		}

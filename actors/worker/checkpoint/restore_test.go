@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 )
 
@@ -33,7 +34,7 @@ func newestPack(t *testing.T, r *remote) string {
 	t.Helper()
 	old := make(map[string]bool)
 	for i := range slices.Backward(r.committed) {
-		m, err := entropy.DecodeCheckpointManifest(r.parts[r.committed[i].Manifest.SHA256])
+		m, err := jobs.DecodeCheckpointManifest(r.parts[r.committed[i].Manifest.SHA256])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -87,7 +88,7 @@ func TestFallsBack(t *testing.T) {
 // A damaged chunk that the newest checkpoint does not need does no harm.
 func TestRotElsewhere(t *testing.T) {
 	r, _, second := two(t)
-	old, err := entropy.DecodeCheckpointManifest(r.parts[r.committed[1].Manifest.SHA256])
+	old, err := jobs.DecodeCheckpointManifest(r.parts[r.committed[1].Manifest.SHA256])
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,24 +103,24 @@ func TestRotElsewhere(t *testing.T) {
 func TestHostileManifests(t *testing.T) {
 	content := []byte("content")
 	pack := partOf(content)
-	chunks := func(pack, offset, size uint32) entropy.ChunkList {
-		return entropy.ChunkList(nil).Append(entropy.Chunk{SHA256: sha256.Sum256(content), Pack: pack, Offset: offset, Size: size})
+	chunks := func(pack, offset, size uint32) jobs.ChunkList {
+		return jobs.ChunkList(nil).Append(jobs.Chunk{SHA256: sha256.Sum256(content), Pack: pack, Offset: offset, Size: size})
 	}
-	good := entropy.CheckpointFile{Path: "good", Mode: 0o644, Size: 7, Chunks: chunks(0, 0, 7)}
-	file := func(path string) entropy.CheckpointFile {
+	good := jobs.CheckpointFile{Path: "good", Mode: 0o644, Size: 7, Chunks: chunks(0, 0, 7)}
+	file := func(path string) jobs.CheckpointFile {
 		f := good
 		f.Path = path
 		return f
 	}
-	with := func(change func(*entropy.CheckpointFile)) []entropy.CheckpointFile {
+	with := func(change func(*jobs.CheckpointFile)) []jobs.CheckpointFile {
 		f := good
 		change(&f)
-		return []entropy.CheckpointFile{f}
+		return []jobs.CheckpointFile{f}
 	}
-	manifest := func(files ...entropy.CheckpointFile) entropy.CheckpointManifest {
-		return entropy.CheckpointManifest{Format: 1, ChunkSize: 8192, Packs: []entropy.CheckpointPart{pack}, Files: files}
+	manifest := func(files ...jobs.CheckpointFile) jobs.CheckpointManifest {
+		return jobs.CheckpointManifest{Format: 1, ChunkSize: 8192, Packs: []jobs.CheckpointPart{pack}, Files: files}
 	}
-	restoreOne := func(m entropy.CheckpointManifest) (*attempt, string) {
+	restoreOne := func(m jobs.CheckpointManifest) (*attempt, string) {
 		t.Helper()
 		r := newRemote()
 		b, err := json.Marshal(m)
@@ -127,13 +128,13 @@ func TestHostileManifests(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.parts[partOf(b).SHA256], r.parts[pack.SHA256] = b, content
-		r.committed = []entropy.Checkpoint{{Seq: 1, Attempt: 1, Manifest: partOf(b)}}
+		r.committed = []jobs.Checkpoint{{Seq: 1, Attempt: 1, Manifest: partOf(b)}}
 		return restored(t, r)
 	}
 	if next, note := restoreOne(manifest(good, file("d/e"))); next.read("d/e") != "content" {
 		t.Fatalf("the good one: %s", note)
 	}
-	for name, m := range map[string]entropy.CheckpointManifest{
+	for name, m := range map[string]jobs.CheckpointManifest{
 		"dots":        manifest(file("../evil")),
 		"inner dots":  manifest(file("a/../../evil")),
 		"absolute":    manifest(file(filepath.Join(t.TempDir(), "evil"))),
@@ -142,19 +143,19 @@ func TestHostileManifests(t *testing.T) {
 		"nul":         manifest(file("a\x00b")),
 		"twice":       manifest(good, good),
 		"file as dir": manifest(file("a"), file("a/b")),
-		"setuid":      manifest(with(func(f *entropy.CheckpointFile) { f.Mode = 0o4755 })...),
-		"no pack":     manifest(with(func(f *entropy.CheckpointFile) { f.Chunks = chunks(1, 0, 7) })...),
-		"beyond":      manifest(with(func(f *entropy.CheckpointFile) { f.Chunks = chunks(0, 1, 7) })...),
-		"overflow":    manifest(with(func(f *entropy.CheckpointFile) { f.Chunks = chunks(0, 1<<32-1, 7) })...),
-		"size":        manifest(with(func(f *entropy.CheckpointFile) { f.Size = 8 })...),
-		"negative":    manifest(with(func(f *entropy.CheckpointFile) { f.Size = -7 })...),
-		"cut list":    manifest(with(func(f *entropy.CheckpointFile) { f.Chunks = f.Chunks[1:] })...),
-		"zero chunk":  manifest(with(func(f *entropy.CheckpointFile) { f.Chunks = append(chunks(0, 0, 7), chunks(0, 0, 0)...) })...),
-		"pack name":   {Format: 1, Packs: []entropy.CheckpointPart{{SHA256: "../../x", Size: 7}}, Files: []entropy.CheckpointFile{good}},
-		"pack size":   {Format: 1, Packs: []entropy.CheckpointPart{{SHA256: pack.SHA256, Size: 1 << 40}}, Files: []entropy.CheckpointFile{good}},
-		"format":      {Format: 2, Packs: []entropy.CheckpointPart{pack}, Files: []entropy.CheckpointFile{good}},
-		"dir dots":    {Format: 1, Dirs: []entropy.CheckpointDir{{Path: "../evil"}}},
-		"dir is file": {Format: 1, Packs: []entropy.CheckpointPart{pack}, Dirs: []entropy.CheckpointDir{{Path: "good"}}, Files: []entropy.CheckpointFile{good}},
+		"setuid":      manifest(with(func(f *jobs.CheckpointFile) { f.Mode = 0o4755 })...),
+		"no pack":     manifest(with(func(f *jobs.CheckpointFile) { f.Chunks = chunks(1, 0, 7) })...),
+		"beyond":      manifest(with(func(f *jobs.CheckpointFile) { f.Chunks = chunks(0, 1, 7) })...),
+		"overflow":    manifest(with(func(f *jobs.CheckpointFile) { f.Chunks = chunks(0, 1<<32-1, 7) })...),
+		"size":        manifest(with(func(f *jobs.CheckpointFile) { f.Size = 8 })...),
+		"negative":    manifest(with(func(f *jobs.CheckpointFile) { f.Size = -7 })...),
+		"cut list":    manifest(with(func(f *jobs.CheckpointFile) { f.Chunks = f.Chunks[1:] })...),
+		"zero chunk":  manifest(with(func(f *jobs.CheckpointFile) { f.Chunks = append(chunks(0, 0, 7), chunks(0, 0, 0)...) })...),
+		"pack name":   {Format: 1, Packs: []jobs.CheckpointPart{{SHA256: "../../x", Size: 7}}, Files: []jobs.CheckpointFile{good}},
+		"pack size":   {Format: 1, Packs: []jobs.CheckpointPart{{SHA256: pack.SHA256, Size: 1 << 40}}, Files: []jobs.CheckpointFile{good}},
+		"format":      {Format: 2, Packs: []jobs.CheckpointPart{pack}, Files: []jobs.CheckpointFile{good}},
+		"dir dots":    {Format: 1, Dirs: []jobs.CheckpointDir{{Path: "../evil"}}},
+		"dir is file": {Format: 1, Packs: []jobs.CheckpointPart{pack}, Dirs: []jobs.CheckpointDir{{Path: "good"}}, Files: []jobs.CheckpointFile{good}},
 	} {
 		next, note := restoreOne(m)
 		if !strings.HasSuffix(note, "nothing was restored") {
@@ -218,7 +219,7 @@ func TestRestoreDiskFull(t *testing.T) {
 
 // A restore continues in the next attempt. It fetches again only what is missing or was damaged meanwhile.
 func TestRestoreResumes(t *testing.T) {
-	r, saver, content := newRemote(), newAttempt(t, 0), noise(1, 4*entropy.MaxCheckpointPack-100_000)
+	r, saver, content := newRemote(), newAttempt(t, 0), noise(1, 4*jobs.MaxCheckpointPack-100_000)
 	saver.markFile("state", content)
 	saver.save(r, Saved)
 	partial, opened := filepath.Join(t.TempDir(), "partial"), 0

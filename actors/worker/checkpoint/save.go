@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -57,9 +58,9 @@ type Saver struct {
 	delayed      string // the entry that has already been reported as waiting for disk space
 
 	settings   settings
-	step       uint64              // step number of the shard being saved
-	advice     entropy.ShardAdvice // the control plane's latest reply about that shard
-	lastStatus string              // the last line written to the status file
+	step       uint64           // step number of the shard being saved
+	advice     jobs.ShardAdvice // the control plane's latest reply about that shard
+	lastStatus string           // the last line written to the status file
 
 	outdated context.Context     // canceled once the job has exited with a newer checkpoint than the one being uploaded
 	outdate  *context.CancelFunc // a pointer, so that Saver stays comparable
@@ -84,7 +85,7 @@ const settleLimit = 30 * time.Second
 // Set final once the job's processes have exited; entries are then assumed to be complete.
 // A final Save interrupts the upload of an older checkpoint, except that of a shard, which the other members may need.
 // After an error, call Save again; large packs that the control plane already has are not sent again.
-func (s *Saver) Save(ctx context.Context, remote entropy.CheckpointService, final bool) (Result, error) {
+func (s *Saver) Save(ctx context.Context, remote jobs.CheckpointService, final bool) (Result, error) {
 	if final && s.conf.Dir.hasReady() && s.conf.Dir.loadSettings().Shards == 0 {
 		(*s.outdate)()
 	}
@@ -107,7 +108,7 @@ func (s *Saver) Save(ctx context.Context, remote entropy.CheckpointService, fina
 }
 
 // saveNext does the work of Save. The caller holds mu.
-func (s *Saver) saveNext(ctx context.Context, remote entropy.CheckpointService, final bool) (Result, error) {
+func (s *Saver) saveNext(ctx context.Context, remote jobs.CheckpointService, final bool) (Result, error) {
 	if s.base == nil {
 		b := s.conf.Dir.loadBase()
 		s.base = &b
@@ -142,7 +143,7 @@ func (s *Saver) saveNext(ctx context.Context, remote entropy.CheckpointService, 
 }
 
 // conclude maps the error of a save to a Result, and removes the entry unless a retry could succeed.
-func (s *Saver) conclude(ctx context.Context, remote entropy.CheckpointService, name string, err error) (Result, error) {
+func (s *Saver) conclude(ctx context.Context, remote jobs.CheckpointService, name string, err error) (Result, error) {
 	if no, ok := errors.AsType[*refused](err); ok {
 		err = s.refuse(ctx, remote, name, no.why)
 		if err == nil || entropy.ErrorCode(err) == entropy.CodeInvalid {
@@ -174,7 +175,7 @@ func over(err error) bool {
 
 // next takes the newest completely written entry and returns its name, or "" if there is nothing to save.
 // It considers older entries too, so that a job that writes checkpoints continuously still gets some saved.
-func (s *Saver) next(ctx context.Context, remote entropy.CheckpointService, final bool) (string, error) {
+func (s *Saver) next(ctx context.Context, remote jobs.CheckpointService, final bool) (string, error) {
 	d := s.conf.Dir
 	names, err := d.readyEntries()
 	if err != nil {
@@ -205,10 +206,10 @@ func (s *Saver) next(ctx context.Context, remote entropy.CheckpointService, fina
 }
 
 // refuse reports a rejected checkpoint to the job, the log and the control plane.
-func (s *Saver) refuse(ctx context.Context, remote entropy.CheckpointService, name, why string) error {
+func (s *Saver) refuse(ctx context.Context, remote jobs.CheckpointService, name, why string) error {
 	s.conf.Logger.Warn("cannot save a checkpoint", slog.String("checkpoint", name), slog.String("why", why))
 	s.noteRefusal(name, why)
-	return remote.OfferCheckpoint(ctx, entropy.CheckpointOffer{JobID: s.conf.JobID, AssignmentID: s.conf.AssignmentID, Refused: why})
+	return remote.OfferCheckpoint(ctx, jobs.CheckpointOffer{JobID: s.conf.JobID, AssignmentID: s.conf.AssignmentID, Refused: why})
 }
 
 func (s *Saver) setStatus(format string, args ...any) {
@@ -226,7 +227,7 @@ func (s *Saver) setStatus(format string, args ...any) {
 const maxRounds = 4
 
 // save scans the entry in entryDir, uploads its new chunks and commits it.
-func (s *Saver) save(ctx context.Context, remote entropy.CheckpointService, name string) error {
+func (s *Saver) save(ctx context.Context, remote jobs.CheckpointService, name string) error {
 	began := time.Now()
 	before := s.base.Manifest
 	average := 0
@@ -249,7 +250,7 @@ func (s *Saver) save(ctx context.Context, remote entropy.CheckpointService, name
 				slog.Int64("bytes", entry.Size()), slog.Int64("sent", p.upload), slog.Duration("took", time.Since(began)))
 			return nil
 		}
-		if slices.ContainsFunc(p.kept, func(k entropy.CheckpointPart) bool { return slices.Contains(missing, k.SHA256) }) {
+		if slices.ContainsFunc(p.kept, func(k jobs.CheckpointPart) bool { return slices.Contains(missing, k.SHA256) }) {
 			s.conf.Logger.Warn("parts of the previous checkpoint are missing; uploading everything again")
 			before = nil
 		}
@@ -270,13 +271,13 @@ func asRefusal(err error) error {
 
 // send uploads the new packs and the manifest, and commits. It returns the parts that the control plane reports
 // as missing.
-func (s *Saver) send(ctx context.Context, remote entropy.CheckpointService, p *plan) (missing []string, err error) {
-	offer := entropy.CheckpointOffer{JobID: s.conf.JobID, AssignmentID: s.conf.AssignmentID, Size: p.Size(), Upload: p.upload}
+func (s *Saver) send(ctx context.Context, remote jobs.CheckpointService, p *plan) (missing []string, err error) {
+	offer := jobs.CheckpointOffer{JobID: s.conf.JobID, AssignmentID: s.conf.AssignmentID, Size: p.Size(), Upload: p.upload}
 	if err := remote.OfferCheckpoint(ctx, offer); err != nil {
 		return nil, err
 	}
-	sent := make([]entropy.CheckpointPart, 0, len(p.send))
-	buf := make([]byte, entropy.MaxCheckpointPack)
+	sent := make([]jobs.CheckpointPart, 0, len(p.send))
+	buf := make([]byte, jobs.MaxCheckpointPack)
 	for _, pack := range p.send {
 		b, err := p.build(pack, buf)
 		if err != nil {
@@ -301,23 +302,23 @@ func (s *Saver) send(ctx context.Context, remote entropy.CheckpointService, p *p
 	return s.commit(ctx, remote, m, part, p.upload+part.Size)
 }
 
-func (s *Saver) put(ctx context.Context, remote entropy.CheckpointService, part entropy.CheckpointPart, b []byte) error {
-	return remote.PutCheckpointPart(ctx, entropy.CheckpointUpload{JobID: s.conf.JobID,
+func (s *Saver) put(ctx context.Context, remote jobs.CheckpointService, part jobs.CheckpointPart, b []byte) error {
+	return remote.PutCheckpointPart(ctx, jobs.CheckpointUpload{JobID: s.conf.JobID,
 		AssignmentID: s.conf.AssignmentID, CheckpointPart: part}, bytes.NewReader(b))
 }
 
 // commit makes the checkpoint the job's newest, and lets the next checkpoint reuse its chunks. If its sequence number
 // is already taken, by an earlier commit whose reply was lost, it tries the next number.
-func (s *Saver) commit(ctx context.Context, remote entropy.CheckpointService,
-	m *entropy.CheckpointManifest, part entropy.CheckpointPart, sent int64) (missing []string, err error) {
+func (s *Saver) commit(ctx context.Context, remote jobs.CheckpointService,
+	m *jobs.CheckpointManifest, part jobs.CheckpointPart, sent int64) (missing []string, err error) {
 	if s.settings.Shards > 0 {
-		if missing, err = s.commitShard(ctx, remote, entropy.CheckpointCommit{Manifest: part, Uploaded: sent}); err == nil && len(missing) == 0 {
+		if missing, err = s.commitShard(ctx, remote, jobs.CheckpointCommit{Manifest: part, Uploaded: sent}); err == nil && len(missing) == 0 {
 			s.buildOn(s.step, m)
 		}
 		return missing, err
 	}
 	for range maxRounds {
-		c := entropy.CheckpointCommit{JobID: s.conf.JobID, AssignmentID: s.conf.AssignmentID, Seq: s.base.Seq + 1, Manifest: part, Uploaded: sent}
+		c := jobs.CheckpointCommit{JobID: s.conf.JobID, AssignmentID: s.conf.AssignmentID, Seq: s.base.Seq + 1, Manifest: part, Uploaded: sent}
 		reply, err := remote.CommitCheckpoint(ctx, c)
 		if entropy.ErrorCode(err) == entropy.CodeConflict {
 			s.base.Seq++
@@ -333,7 +334,7 @@ func (s *Saver) commit(ctx context.Context, remote entropy.CheckpointService,
 }
 
 // buildOn records a committed manifest as the base, whose chunks the next checkpoint reuses.
-func (s *Saver) buildOn(seq uint64, m *entropy.CheckpointManifest) {
+func (s *Saver) buildOn(seq uint64, m *jobs.CheckpointManifest) {
 	s.base = &base{Seq: seq, Manifest: m}
 	if err := atomicfile.WriteJSON(s.conf.Dir.base(), s.base, 0o600); err != nil {
 		s.conf.Logger.Warn("cannot store the base for the next checkpoint; a restarted worker will upload everything again", slog.Any("error", err))

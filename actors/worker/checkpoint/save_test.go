@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -517,7 +518,7 @@ type stalled struct {
 	began chan struct{}
 }
 
-func (s stalled) PutCheckpointPart(ctx context.Context, _ entropy.CheckpointUpload, _ io.Reader) error {
+func (s stalled) PutCheckpointPart(ctx context.Context, _ jobs.CheckpointUpload, _ io.Reader) error {
 	close(s.began)
 	<-ctx.Done()
 	return ctx.Err()

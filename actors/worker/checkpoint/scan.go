@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -41,7 +41,7 @@ type piece struct {
 
 // scanned is the result of reading a checkpoint: its manifest, still without packs, and the chunks of each file.
 type scanned struct {
-	entropy.CheckpointManifest
+	jobs.CheckpointManifest
 	pieces [][]piece // by file
 	root   *os.Root
 	owner  int // the job's UID; -1 if the job runs as the worker, so no ownership check is needed
@@ -50,7 +50,7 @@ type scanned struct {
 // scan lists the checkpoint at dir/name, which is a file or a directory, and splits its files into chunks. The caller
 // must close the root field of the result.
 func scan(ctx context.Context, dir, name string, owner int, set settings, before int) (*scanned, error) {
-	s := &scanned{CheckpointManifest: entropy.CheckpointManifest{Format: entropy.CheckpointFormat}, owner: owner}
+	s := &scanned{CheckpointManifest: jobs.CheckpointManifest{Format: jobs.CheckpointFormat}, owner: owner}
 	if err := s.open(dir, name); err != nil {
 		return nil, err
 	}
@@ -117,12 +117,12 @@ func (s *scanned) list(name string, limit int64) error {
 		switch {
 		case err != nil:
 			return unreadable(p, err)
-		case !entropy.LocalPath(p):
+		case !jobs.LocalPath(p):
 			return refuse("the checkpoint contains the name %.200q, which is not plain UTF-8 text", p)
-		case len(s.Files)+len(s.Dirs) >= entropy.MaxCheckpointFiles:
-			return refuse("the checkpoint contains more than %d files and directories; pack them into an archive", entropy.MaxCheckpointFiles)
+		case len(s.Files)+len(s.Dirs) >= jobs.MaxCheckpointFiles:
+			return refuse("the checkpoint contains more than %d files and directories; pack them into an archive", jobs.MaxCheckpointFiles)
 		case fi.IsDir():
-			s.Dirs = append(s.Dirs, entropy.CheckpointDir{Path: p, Mode: uint32(fi.Mode().Perm())})
+			s.Dirs = append(s.Dirs, jobs.CheckpointDir{Path: p, Mode: uint32(fi.Mode().Perm())})
 			return nil
 		case !fi.Mode().IsRegular():
 			return refuse("the checkpoint contains %s, %s; only files and directories are allowed", p, kindOf(fi.Mode()))
@@ -130,7 +130,7 @@ func (s *scanned) list(name string, limit int64) error {
 		if total += fi.Size(); total > limit {
 			return refuse("the checkpoint %s exceeds the job's limit of %d bytes; save less, or submit the job with a larger checkpoint.max_size", name, limit)
 		}
-		s.Files = append(s.Files, entropy.CheckpointFile{Path: p, Mode: uint32(fi.Mode().Perm()), Size: fi.Size()})
+		s.Files = append(s.Files, jobs.CheckpointFile{Path: p, Mode: uint32(fi.Mode().Perm()), Size: fi.Size()})
 		return nil
 	})
 }

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // This file saves one member's part (shard) of a multi-node job's checkpoint. Each shard is named after a step number,
@@ -30,7 +30,7 @@ func stepOf(name string) (step uint64, ok bool) {
 
 // saveShard is [Saver.Save] for a shard. It keeps the entry until all members have saved its step or a later step
 // replaces it. A member that has exited uploads its shard without waiting for the others.
-func (s *Saver) saveShard(ctx context.Context, remote entropy.CheckpointService, final bool) (result Result, err error) {
+func (s *Saver) saveShard(ctx context.Context, remote jobs.CheckpointService, final bool) (result Result, err error) {
 	d := s.conf.Dir
 	name := d.taken()
 	if name == "" {
@@ -43,18 +43,18 @@ func (s *Saver) saveShard(ctx context.Context, remote entropy.CheckpointService,
 		return s.conclude(ctx, remote, name, refuse("the name ready/%s has no number; name each shard after its step, such as step-41", name))
 	}
 	s.step = step
-	_, err = s.commitShard(ctx, remote, entropy.CheckpointCommit{})
+	_, err = s.commitShard(ctx, remote, jobs.CheckpointCommit{})
 	newer, _ := d.readyEntries() // overtake reports errors in reading ready/
-	if err == nil && (s.advice.State == entropy.ShardWanted || s.advice.State == entropy.ShardEarly && final && len(newer) == 0) {
+	if err == nil && (s.advice.State == jobs.ShardWanted || s.advice.State == jobs.ShardEarly && final && len(newer) == 0) {
 		err = s.save(ctx, remote, name)
 	}
 	switch a := s.advice; {
 	case err != nil:
-	case a.State == entropy.ShardWhole && a.Step > step:
+	case a.State == jobs.ShardWhole && a.Step > step:
 		err = refuse("step %d was saved after step %d; step numbers must increase within an attempt", step, a.Step)
-	case a.State == entropy.ShardWhole:
+	case a.State == jobs.ShardWhole:
 		s.setStatus("saved %s as %d", name, step)
-	case a.State == entropy.ShardVoid:
+	case a.State == jobs.ShardVoid:
 		s.noteRefusal(name, fmt.Sprintf("member %d has ended without this step", a.Member))
 		return Refused, d.discardTaken()
 	case !final:
@@ -66,7 +66,7 @@ func (s *Saver) saveShard(ctx context.Context, remote entropy.CheckpointService,
 
 // commitShard commits the current step's shard, or only queries its state if c is zero. It stores the reply in
 // s.advice.
-func (s *Saver) commitShard(ctx context.Context, remote entropy.CheckpointService, c entropy.CheckpointCommit) (missing []string, err error) {
+func (s *Saver) commitShard(ctx context.Context, remote jobs.CheckpointService, c jobs.CheckpointCommit) (missing []string, err error) {
 	c.JobID, c.AssignmentID, c.Seq = s.conf.JobID, s.conf.AssignmentID, s.step
 	reply, err := remote.CommitCheckpoint(ctx, c)
 	if reply.Shard != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func run() *container.Run {
@@ -109,15 +110,15 @@ func TestDescribe(t *testing.T) {
 		{"limits", container.End{Code: 126, Said: "Error: crun: setrlimit `RLIMIT_NOFILE`: Operation not permitted"}, entropy.ReasonWorkerError, -1, "", false},
 	}
 	for _, c := range cases {
-		var got entropy.Completion
+		var got jobs.Completion
 		c.end.Describe(&got)
 		code := -1
 		if got.ExitCode != nil {
 			code = *got.ExitCode
 		}
-		outcome := entropy.OutcomeFailed
+		outcome := jobs.OutcomeFailed
 		if c.reason == "" {
-			outcome = entropy.OutcomeSucceeded
+			outcome = jobs.OutcomeSucceeded
 		}
 		if got.Outcome != outcome || got.Reason != c.reason || code != c.code || got.Signal != c.signal || got.Permanent != c.permanent || (c.reason != "") != (got.Message != "") {
 			t.Errorf("%s: %+v (code %d)", c.name, got, code)
@@ -173,7 +174,7 @@ func TestNerdctlExitCode(t *testing.T) {
 		}}
 		end := container.End{Code: 1, NotRun: c.NotRun(t.Context(), "job", 1), NoImage: true,
 			Said: `level=fatal msg="failed to resolve reference: dial tcp: lookup registry: no such host"`}
-		var got entropy.Completion
+		var got jobs.Completion
 		if end.Describe(&got); (got.Reason == entropy.ReasonWorkerError) != notRun || (got.ExitCode == nil) != notRun || c.NotRun(t.Context(), "job", 2) {
 			t.Errorf("status %q: %+v", status, got)
 		}

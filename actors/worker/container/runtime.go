@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Program names of the supported runtimes. A worker advertises its runtime in the label entropy.LabelContainer.
+// Program names of the supported runtimes. A worker advertises its runtime in the label jobs.LabelContainer.
 const (
 	Podman  = "podman"
 	Docker  = "docker"

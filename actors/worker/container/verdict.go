@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
@@ -34,7 +35,7 @@ type End struct {
 func Ambiguous(code int) bool { return code < 0 || code >= codeRuntime && code <= codeMissing }
 
 // Describe fills in the outcome of a completion.
-func (e *End) Describe(c *entropy.Completion) {
+func (e *End) Describe(c *jobs.Completion) {
 	switch {
 	case !e.NotRun && !Ambiguous(e.Code):
 		ended(c, e.Code)
@@ -54,21 +55,21 @@ func (e *End) Describe(c *entropy.Completion) {
 }
 
 // explain adds an out-of-memory kill to the completion's message.
-func (s *State) explain(c *entropy.Completion) {
-	if s != nil && s.OOMKilled && c.Outcome == entropy.OutcomeFailed {
+func (s *State) explain(c *jobs.Completion) {
+	if s != nil && s.OOMKilled && c.Outcome == jobs.OutcomeFailed {
 		c.Message += "; it ran out of the container's memory"
 	}
 }
 
 // ended records the exit code of a container's program. Both runtimes and shells inside the container report death
 // by a signal as 128 plus its number, so the message gives the code and the likely signal.
-func ended(c *entropy.Completion, code int) {
+func ended(c *jobs.Completion, code int) {
 	c.ExitCode = &code
 	if code == 0 {
-		c.Outcome = entropy.OutcomeSucceeded
+		c.Outcome = jobs.OutcomeSucceeded
 		return
 	}
-	c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonExit, reasons.ExitCode(code).String()
+	c.Outcome, c.Reason, c.Message = jobs.OutcomeFailed, entropy.ReasonExit, reasons.ExitCode(code).String()
 	if name := unix.SignalName(unix.Signal(code - 128)); code > 128 && name != "" {
 		c.Signal = name
 		c.Message += ", which usually means " + name
@@ -76,27 +77,27 @@ func ended(c *entropy.Completion, code int) {
 }
 
 // broken records a failure caused by this worker rather than by the job.
-func broken(c *entropy.Completion, message string) {
-	c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonWorkerError, message
+func broken(c *jobs.Completion, message string) {
+	c.Outcome, c.Reason, c.Message = jobs.OutcomeFailed, entropy.ReasonWorkerError, message
 }
 
 // neverRan classifies a container that failed to start as either the job's fault, which would recur on any worker,
 // or this worker's.
-func (e *End) neverRan(c *entropy.Completion) {
+func (e *End) neverRan(c *jobs.Completion) {
 	said := strings.ToLower(e.Said)
 	switch {
 	case e.NoImage && contains(said, "connection", "timeout", "timed out", "no such host", "lookup ", "network", "unreachable", "temporar",
 		"too many requests", "toomanyrequests", "server error", "bad gateway", "eof", "certificate", "no space", "quota"):
 		broken(c, "the image could not be pulled: "+e.Said)
 	case e.NoImage:
-		c.Outcome, c.Reason, c.Permanent = entropy.OutcomeFailed, entropy.ReasonExit, true
+		c.Outcome, c.Reason, c.Permanent = jobs.OutcomeFailed, entropy.ReasonExit, true
 		c.Message = "the image does not exist, or access to it was denied: " + e.Said
 	case contains(said, "no command specified", "no command or entrypoint", "no command"):
-		c.Outcome, c.Reason, c.Permanent = entropy.OutcomeFailed, entropy.ReasonExit, true
+		c.Outcome, c.Reason, c.Permanent = jobs.OutcomeFailed, entropy.ReasonExit, true
 		c.Message = "neither the job nor its image specifies a command: " + e.Said
 	case e.Code != codeRuntime && contains(said, "exec"): // exec: "x": not found; executable file `x` not found; open executable: …
 		code := e.Code
-		c.Outcome, c.Reason, c.ExitCode, c.Message = entropy.OutcomeFailed, entropy.ReasonExit, &code, e.Said
+		c.Outcome, c.Reason, c.ExitCode, c.Message = jobs.OutcomeFailed, entropy.ReasonExit, &code, e.Said
 	default:
 		broken(c, "the container runtime could not start the container: "+e.Said)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Target is a run that a [Watch] can stop. Its methods are called with no locks held, from the watch's goroutines
@@ -125,11 +126,11 @@ func (w *Watch) MoveTimeout(id entropy.AssignmentID, at time.Duration, moved fun
 
 // Stop asks a run to exit and starts its grace period. It ignores runs that are unknown or already stopping.
 func (w *Watch) Stop(id entropy.AssignmentID, reason entropy.Reason) {
-	w.Obey(entropy.StopDirective{AssignmentID: id, Reason: reason})
+	w.Obey(jobs.StopDirective{AssignmentID: id, Reason: reason})
 }
 
 // Obey is like Stop, but takes a stop directive and uses the directive's grace period, if it has one.
-func (w *Watch) Obey(d entropy.StopDirective) {
+func (w *Watch) Obey(d jobs.StopDirective) {
 	w.mu.Lock()
 	r := w.runs[d.AssignmentID]
 	begun := r != nil && r.Stop(boottime.Now(), d.Reason)

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // amd returns the AMD GPUs that the kernel exposes to ROCm, in topology node order, which is how ROCm numbers them.
@@ -34,7 +34,7 @@ func (f *Finder) amd() (list []Device) {
 		if f.integrated(sys) {
 			continue
 		}
-		d.Device = entropy.Device{Vendor: AMD, Model: f.amdModel(sys, p), Memory: number(f.read(sys, "mem_info_vram_total"))}
+		d.Device = jobs.Device{Vendor: AMD, Model: f.amdModel(sys, p), Memory: number(f.read(sys, "mem_info_vram_total"))}
 		if id := uint64(p["unique_id"]); id != 0 {
 			d.UUID = fmt.Sprintf("GPU-%016x", id) // the format that ROCm uses
 		}

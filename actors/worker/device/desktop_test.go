@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -42,7 +42,7 @@ func TestJetsonGroups(t *testing.T) {
 		}
 	}
 	v := m.find()
-	if got := v.Groups([]entropy.GPUShare{{UUID: "3333"}}, false); !slices.Equal(got, []int{video, render}) {
+	if got := v.Groups([]jobs.GPUShare{{UUID: "3333"}}, false); !slices.Equal(got, []int{video, render}) {
 		t.Errorf("a GPU job gets the groups %v", got)
 	}
 	if got := v.Groups(nil, false); got != nil {

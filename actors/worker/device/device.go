@@ -17,7 +17,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // The supported GPU vendors.
@@ -29,7 +29,7 @@ const (
 
 // Device is a detected GPU.
 type Device struct {
-	entropy.Device
+	jobs.Device
 	bus     string // PCI address, such as "0000:03:00.0"
 	ordinal int    // index among the vendor's devices, in bus order
 	render  string // device file; "" for NVIDIA
@@ -112,11 +112,11 @@ func (f *Finder) keepVanished(v *Inventory) {
 func (d *Device) sameCard(o Device) bool { return d.UUID == o.UUID || d.bus != "" && d.bus == o.bus }
 
 // Devices returns the GPUs that the worker advertises.
-func (v *Inventory) Devices() []entropy.Device {
+func (v *Inventory) Devices() []jobs.Device {
 	if v == nil {
 		return nil
 	}
-	var list []entropy.Device
+	var list []jobs.Device
 	for i := range v.devices {
 		if d := &v.devices[i]; !d.hidden && !d.divided {
 			list = append(list, d.Device)

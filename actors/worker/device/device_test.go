@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // machine is a directory of plain files that looks like a machine with GPUs.
@@ -153,9 +154,9 @@ esac
 func TestGrant(t *testing.T) {
 	m := twoModels(t)
 	m.smi(threeRows+"2, GPU-c, 00000000:50:00.0, 81559, Disabled, 0, None, NVIDIA H100 PCIe\n", "", 0)
-	share := func(uuids ...string) (s []entropy.GPUShare) {
+	share := func(uuids ...string) (s []jobs.GPUShare) {
 		for _, u := range uuids {
-			s = append(s, entropy.GPUShare{UUID: u, Amount: entropy.Unit})
+			s = append(s, jobs.GPUShare{UUID: u, Amount: entropy.Unit})
 		}
 		return s
 	}
@@ -170,13 +171,13 @@ func TestGrant(t *testing.T) {
 	check("two", v.Grant(share("GPU-a", "GPU-c"), false, ""), "CUDA_VISIBLE_DEVICES=0,2"+order+" ENTROPY_GPU_UUIDS=GPU-a,GPU-c")
 	check("none", v.Grant(nil, false, ""), "CUDA_VISIBLE_DEVICES="+order)
 	check("none, and all are shown", v.Grant(nil, true, ""), "")
-	check("by an old control plane", v.Grant([]entropy.GPUShare{{Index: 1}}, false, ""), "CUDA_VISIBLE_DEVICES=1"+order+" ENTROPY_GPU_UUIDS=GPU-b")
+	check("by an old control plane", v.Grant([]jobs.GPUShare{{Index: 1}}, false, ""), "CUDA_VISIBLE_DEVICES=1"+order+" ENTROPY_GPU_UUIDS=GPU-b")
 	check("one that has gone", v.Grant(share("GPU-x"), false, ""), "CUDA_VISIBLE_DEVICES=GPU-x")
 	check("in Docker", v.Grant(share("GPU-b", "GPU-c"), false, "docker"), `CUDA_VISIBLE_DEVICES=0,1`+order+` ENTROPY_GPU_UUIDS=GPU-b,GPU-c --gpus="device=GPU-b,GPU-c"`)
 	check("in Podman without a description", v.Grant(share("GPU-b"), false, "podman"), "CUDA_VISIBLE_DEVICES=1"+order+" ENTROPY_GPU_UUIDS=GPU-b")
 	m.write("etc/cdi/nvidia.yaml", "kind: nvidia.com/gpu\ndevices:\n- name: \"1\"\n")
 	check("in Podman", m.find().Grant(share("GPU-b"), false, "podman"), "CUDA_VISIBLE_DEVICES=0"+order+" ENTROPY_GPU_UUIDS=GPU-b --device=nvidia.com/gpu=1")
-	check("told by the owner", (*Inventory)(nil).Grant([]entropy.GPUShare{{Index: 2}, {Index: 3}}, false, ""), "CUDA_VISIBLE_DEVICES=2,3")
+	check("told by the owner", (*Inventory)(nil).Grant([]jobs.GPUShare{{Index: 2}, {Index: 3}}, false, ""), "CUDA_VISIBLE_DEVICES=2,3")
 
 	m.env["CUDA_VISIBLE_DEVICES"] = "GPU-a,2"
 	v = m.want(`
@@ -214,7 +215,7 @@ GPU 2: NVIDIA A100-SXM4-80GB (UUID: GPU-c)
 3 MIG-1 nvidia NVIDIA A100-SXM4-80GB 3g.40gb 40.0 of GPU-a
 4 MIG-GPU-a/9/0 nvidia NVIDIA A100-SXM4-80GB 1g.10gb 10.0 of GPU-a
 `)
-	g := v.Grant([]entropy.GPUShare{{Index: 3, UUID: "MIG-1"}}, false, "")
+	g := v.Grant([]jobs.GPUShare{{Index: 3, UUID: "MIG-1"}}, false, "")
 	if got := strings.Join(g.Environ, " "); got != "CUDA_VISIBLE_DEVICES=MIG-1 CUDA_DEVICE_ORDER=PCI_BUS_ID ENTROPY_GPU_UUIDS=MIG-1" {
 		t.Error(got)
 	}
@@ -265,7 +266,7 @@ func TestOtherVendors(t *testing.T) {
 		{"GPU-6c62a3758b84fd47", "", "ROCR_VISIBLE_DEVICES=1 HIP_VISIBLE_DEVICES=0 ZE_AFFINITY_MASK=999" + order + " ENTROPY_GPU_UUIDS=GPU-6c62a3758b84fd47"},
 		{"PCI-0000:03:00.0", "podman", "ROCR_VISIBLE_DEVICES= HIP_VISIBLE_DEVICES= ZE_AFFINITY_MASK=0" + order + " ENTROPY_GPU_UUIDS=PCI-0000:03:00.0 --device=/dev/dri/renderD130 --group-add=keep-groups"},
 	} {
-		g := v.Grant([]entropy.GPUShare{{UUID: c.uuid}}, false, c.runtime)
+		g := v.Grant([]jobs.GPUShare{{UUID: c.uuid}}, false, c.runtime)
 		if got := strings.Join(append(g.Environ, g.Flags...), " "); got != c.want {
 			t.Errorf("%s\nwant %s", got, c.want)
 		}

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // VariableUUIDs is the environment variable that lists the UUIDs of a job's GPUs, whatever their vendor.
@@ -42,7 +42,7 @@ func (g *Grant) Sets(name string) bool {
 // Grant returns the settings for a job with the given GPU shares. If `show` is true, a job without shares sees all of
 // the worker's GPUs. The runtime argument is the kind of container runtime to generate flags for. It is "" if the job
 // has no container, or if the operator's arguments already expose GPUs.
-func (v *Inventory) Grant(shares []entropy.GPUShare, show bool, runtime string) (g Grant) {
+func (v *Inventory) Grant(shares []jobs.GPUShare, show bool, runtime string) (g Grant) {
 	mine := v.owned(shares)
 	if len(mine) < len(shares) { // the GPUs were configured but not detected, or have disappeared
 		names := make([]string, len(shares))
@@ -101,7 +101,7 @@ func (v *Inventory) all() (list []*Device) {
 
 // owned returns the devices that shares refer to. A control plane without a device inventory sends no UUIDs; its
 // indexes count only the healthy, visible devices.
-func (v *Inventory) owned(shares []entropy.GPUShare) (mine []*Device) {
+func (v *Inventory) owned(shares []jobs.GPUShare) (mine []*Device) {
 	well := slices.DeleteFunc(v.all(), func(d *Device) bool { return d.hidden || d.Fault != "" })
 	for _, s := range shares {
 		if s.UUID == "" {

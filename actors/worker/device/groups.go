@@ -6,13 +6,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Groups returns the groups that an unprivileged job needs to open the device files of its GPUs, usually "video" and
 // "render". If `show` is true, a job without GPU shares gets the groups of all GPUs. A vendor's device files usually
 // share one group, so membership gives access to all of them.
-func (v *Inventory) Groups(shares []entropy.GPUShare, show bool) (groups []int) {
+func (v *Inventory) Groups(shares []jobs.GPUShare, show bool) (groups []int) {
 	given := v.owned(shares)
 	if len(shares) == 0 && show {
 		given = v.all()

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // intel returns Intel's discrete GPUs. It skips integrated ones, which are on PCI bus 0.
@@ -17,7 +17,7 @@ func (f *Finder) intel() (list []Device) {
 			continue
 		}
 		d := Device{bus: f.slot(card)}
-		d.Device = entropy.Device{Vendor: Intel, Model: f.pciName("8086", f.read(card, "device/device"))}
+		d.Device = jobs.Device{Vendor: Intel, Model: f.pciName("8086", f.read(card, "device/device"))}
 		for _, file := range []string{"lmem_total_bytes", "device/tile0/physical_vram_size_bytes",
 			"device/tile0/memory/physical_vram_size_bytes", "device/memory_info/vram_total"} {
 			d.Memory = max(d.Memory, number(f.read(card, file)))

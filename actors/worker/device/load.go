@@ -5,20 +5,20 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Load returns the utilization of the GPUs that report it: from nvidia-smi for NVIDIA, and from sysfs for AMD.
 // Unlike Find, it may run concurrently with other calls.
-func (f *Finder) Load(ctx context.Context, v *Inventory) []entropy.GPULoad {
+func (f *Finder) Load(ctx context.Context, v *Inventory) []jobs.GPULoad {
 	return v.Loads(f.Sample(ctx, v))
 }
 
 // Loads returns the load of the devices whose readings are complete.
-func (v *Inventory) Loads(readings map[string]entropy.GPUSample) (list []entropy.GPULoad) {
+func (v *Inventory) Loads(readings map[string]jobs.GPUSample) (list []jobs.GPULoad) {
 	for i := range v.devices {
 		if s := readings[v.devices[i].UUID]; s.Busy != nil && s.Memory != nil {
-			list = append(list, entropy.GPULoad{UUID: v.devices[i].UUID, MemoryUsed: *s.Memory, Busy: *s.Busy})
+			list = append(list, jobs.GPULoad{UUID: v.devices[i].UUID, MemoryUsed: *s.Memory, Busy: *s.Busy})
 		}
 	}
 	return list
@@ -26,8 +26,8 @@ func (v *Inventory) Loads(readings map[string]entropy.GPUSample) (list []entropy
 
 // Sample returns the utilization and memory of the devices, by UUID. Either may be unknown, and MIG instances have
 // neither. It may run concurrently with other calls.
-func (f *Finder) Sample(ctx context.Context, v *Inventory) map[string]entropy.GPUSample {
-	readings := make(map[string]entropy.GPUSample)
+func (f *Finder) Sample(ctx context.Context, v *Inventory) map[string]jobs.GPUSample {
+	readings := make(map[string]jobs.GPUSample)
 	program := ""
 	for i := range v.devices {
 		switch d := &v.devices[i]; {
@@ -52,7 +52,7 @@ func (f *Finder) Sample(ctx context.Context, v *Inventory) map[string]entropy.GP
 }
 
 // parseReading parses a GPU reading. A value that is not a number, such as [N/A], stays unknown.
-func parseReading(percent, memory string, unit int64) (s entropy.GPUSample) {
+func parseReading(percent, memory string, unit int64) (s jobs.GPUSample) {
 	if n, err := strconv.ParseFloat(strings.TrimSpace(percent), 64); err == nil && n >= 0 && n <= 100 {
 		s.Busy = new(n / 100)
 	}
@@ -67,7 +67,7 @@ const leastProgram = 1 << 30
 
 // Occupy records how much GPU memory other programs use. For each device that no job holds, it sets Occupied to the
 // percentage of memory in use, rounded down to a multiple of 25, but to 1 if a program uses less.
-func (v *Inventory) Occupy(loads []entropy.GPULoad, held func(entropy.Device) bool) {
+func (v *Inventory) Occupy(loads []jobs.GPULoad, held func(jobs.Device) bool) {
 	for i := range v.devices {
 		d := &v.devices[i].Device
 		for _, l := range loads {

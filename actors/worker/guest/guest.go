@@ -19,8 +19,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/rsh"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Argument is the first argument that makes the supervisor command run [Main].
@@ -34,9 +34,9 @@ const (
 
 // Pass holds the credentials and addresses with which a member connects to the others. It contains a private key.
 type Pass struct {
-	Rank   int                   `json:"rank"`
-	Key    []byte                `json:"key"`    // private key from NewKey
-	Places []entropy.MemberPlace `json:"places"` // addresses and public keys of all members
+	Rank   int                `json:"rank"`
+	Key    []byte             `json:"key"`    // private key from NewKey
+	Places []jobs.MemberPlace `json:"places"` // addresses and public keys of all members
 
 	ledger rsh.Ledger
 }

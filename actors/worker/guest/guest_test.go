@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -40,9 +40,9 @@ func newAttempt(t *testing.T) *attempt {
 	t.Helper()
 	var err error
 	port := testenv.FreePort(t)
-	places, keys := make([]entropy.MemberPlace, 2), make([][]byte, 2)
+	places, keys := make([]jobs.MemberPlace, 2), make([][]byte, 2)
 	for i := range places {
-		places[i] = entropy.MemberPlace{Address: "127.0.0.1", Port: port}
+		places[i] = jobs.MemberPlace{Address: "127.0.0.1", Port: port}
 		if keys[i], places[i].Key, err = NewKey(); err != nil {
 			t.Fatal(err)
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -83,7 +84,7 @@ func (l *load) step() {
 		id := pick(l.rng, &l.running)
 		x := exit(string(id))
 		x.Completion.Message = fmt.Sprintf("%0*d", l.rng.IntN(700), 0) // make some records span several sectors
-		x.Output = &entropy.Attachment{Stdout: []byte(id + "\xff\n")}
+		x.Output = &jobs.Attachment{Stdout: []byte(id + "\xff\n")}
 		l.ended = append(l.ended, id)
 		l.wrote(l.s.Exit(x))
 		if ids, _, err := l.s.Ends(l.t.Context(), l.reported); err != nil || ids[len(ids)-1] != id { // Ends must not wait for the blocked flush
@@ -93,13 +94,13 @@ func (l *load) step() {
 		id := pick(l.rng, &l.ended)
 		l.tell(told{amended: id})
 		x := exit(string(id))
-		x.Completion.Outcome = entropy.OutcomeFailed
+		x.Completion.Outcome = jobs.OutcomeFailed
 		l.ended = append(l.ended, id)
 		l.wrote(l.s.Amend(x))
 	case n < 9 && len(l.ended) > 0:
 		id := pick(l.rng, &l.ended)
 		l.tell(told{decided: id})
-		l.wrote(l.s.Decide([]Decision{{id, entropy.VerdictAccepted}}))
+		l.wrote(l.s.Decide([]Decision{{id, jobs.VerdictAccepted}}))
 	case n < 10 && !l.flushing:
 		held, err := l.s.Held(l.t.Context())
 		if err != nil {

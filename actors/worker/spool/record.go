@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/unknown"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 )
@@ -24,7 +25,7 @@ type Start struct {
 	Attempt      int                  `json:"attempt"`
 	BootID       string               `json:"boot_id"`
 	Cgroup       string               `json:"cgroup,omitempty"` // directory of its control group, if it has one
-	GPUs         []entropy.GPUShare   `json:"gpus,omitempty"`   // the GPUs that it holds while it runs
+	GPUs         []jobs.GPUShare      `json:"gpus,omitempty"`   // the GPUs that it holds while it runs
 	At           time.Time            `json:"at"`
 	// Salvage lets the worker upload the job's checkpoint and report its end after a reboot. It must be false for a job
 	// that must never run twice at once: what looks like a reboot may be a clone of a machine on which the job is still
@@ -46,14 +47,14 @@ type File = collect.File
 
 // Exit records an assignment's result and the location of its files.
 type Exit struct {
-	Completion entropy.Completion `json:"completion"`
-	Files      []File             `json:"files,omitempty"`  // parallel to Completion.Artifacts
-	Stdout     int64              `json:"stdout,omitempty"` // size of the log file
-	Stderr     int64              `json:"stderr,omitempty"`
-	Reader     runas.Account      `json:"reader,omitzero"`      // the job's account, used to read files that other users can modify
-	Checkpoint bool               `json:"checkpoint,omitempty"` // it may have left a checkpoint that is not saved yet
+	Completion jobs.Completion `json:"completion"`
+	Files      []File          `json:"files,omitempty"`  // parallel to Completion.Artifacts
+	Stdout     int64           `json:"stdout,omitempty"` // size of the log file
+	Stderr     int64           `json:"stderr,omitempty"`
+	Reader     runas.Account   `json:"reader,omitzero"`      // the job's account, used to read files that other users can modify
+	Checkpoint bool            `json:"checkpoint,omitempty"` // it may have left a checkpoint that is not saved yet
 	// Output holds the output streams that were short enough to need no log file. Stdout and Stderr still give their sizes.
-	Output *entropy.Attachment `json:"output,omitempty"`
+	Output *jobs.Attachment `json:"output,omitempty"`
 	// Changes means that the job changed its project. The list of changes is in the workspace.
 	Changes bool `json:"changes,omitempty"`
 	// Unstored is why some artifacts of a canceled job were removed from this exit, or "".
@@ -91,7 +92,7 @@ func (e *Exit) Open(i int, open func(File) (*os.File, error)) (f *os.File, err e
 // Decision is the control plane's final verdict on an exit.
 type Decision struct {
 	AssignmentID entropy.AssignmentID `json:"assignment_id"`
-	Verdict      entropy.Verdict      `json:"verdict"`
+	Verdict      jobs.Verdict         `json:"verdict"`
 }
 
 // header is the first record of a file.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -38,7 +39,7 @@ func start(id string) Start {
 }
 
 func exit(id string) Exit {
-	return Exit{Completion: entropy.Completion{JobID: entropy.JobID("j-" + id), AssignmentID: entropy.AssignmentID(id), Outcome: entropy.OutcomeSucceeded}}
+	return Exit{Completion: jobs.Completion{JobID: entropy.JobID("j-" + id), AssignmentID: entropy.AssignmentID(id), Outcome: jobs.OutcomeSucceeded}}
 }
 
 func mustRun(t *testing.T, s *Spool, ids ...string) {
@@ -81,7 +82,7 @@ func TestSpoolKeepsUndecidedAcrossReopen(t *testing.T) {
 	if fresh, err := s.Start([]Start{start("a"), start("c"), start("d"), start("d")}); err != nil || fresh[0] || fresh[1] || !fresh[2] || fresh[3] {
 		t.Fatalf("fresh %v, %v; want only the first d", fresh, err)
 	}
-	if err := s.Decide([]Decision{{"a", entropy.VerdictAccepted}, {"unknown", entropy.VerdictAccepted}}); err != nil {
+	if err := s.Decide([]Decision{{"a", jobs.VerdictAccepted}, {"unknown", jobs.VerdictAccepted}}); err != nil {
 		t.Fatal(err)
 	}
 	id := s.ID()
@@ -118,7 +119,7 @@ func TestCompactionKeepsNumbersRising(t *testing.T) {
 	for i := range 200 {
 		id := fmt.Sprint(i)
 		mustRun(t, s, id)
-		if err := s.Decide([]Decision{{entropy.AssignmentID(id), entropy.VerdictAccepted}}); err != nil {
+		if err := s.Decide([]Decision{{entropy.AssignmentID(id), jobs.VerdictAccepted}}); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.Sync(t.Context()); err != nil {
@@ -260,7 +261,7 @@ func TestAmendReplacesExit(t *testing.T) {
 	s, _ := tempSpool(t)
 	mustRun(t, s, "a", "b")
 	x := exit("a")
-	x.Completion.Outcome, x.Completion.Reason = entropy.OutcomeFailed, entropy.ReasonArtifact
+	x.Completion.Outcome, x.Completion.Reason = jobs.OutcomeFailed, entropy.ReasonArtifact
 	if err := s.Amend(x); err != nil {
 		t.Fatal(err)
 	}
@@ -283,7 +284,7 @@ func BenchmarkStartExitDecide(b *testing.B) {
 		id := fmt.Sprint(i)
 		s.Start([]Start{start(id)})
 		s.Exit(exit(id))
-		s.Decide([]Decision{{entropy.AssignmentID(id), entropy.VerdictAccepted}})
+		s.Decide([]Decision{{entropy.AssignmentID(id), jobs.VerdictAccepted}})
 	}
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "jobs/s")
 }

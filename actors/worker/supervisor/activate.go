@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/exported"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/recipe"
 	"github.com/entropy-fabric/entropy/internal/format/shell"
@@ -21,7 +22,7 @@ import (
 
 // activate does what "conda activate" does: it sets the environment's variables, and then runs its activation scripts.
 // The scripts run again for each job, because they may use the job's directories and variables.
-func (s *setup) activate(c *entropy.Completion, log *workspace.Log) error {
+func (s *setup) activate(c *jobs.Completion, log *workspace.Log) error {
 	dir := s.place.plan.Setup.Environment.Dir()
 	var scripts []string
 	err := s.item.As.Do(func() error {
@@ -46,7 +47,7 @@ func (s *setup) activate(c *entropy.Completion, log *workspace.Log) error {
 	if err := s.runScript(&result, log, `exec "$(command -v bash || echo /bin/sh)" -c `+shell.Words(script), s.item.Assignment.Spec.Cwd); err != nil {
 		return err
 	}
-	if result.Outcome != entropy.OutcomeSucceeded {
+	if result.Outcome != jobs.OutcomeSucceeded {
 		*c = result
 		c.Message = cut("its environment was not activated: " + result.Message + "; the job's standard error has the scripts' output")
 		return errSetupFailed
@@ -64,8 +65,8 @@ func (s *setup) activate(c *entropy.Completion, log *workspace.Log) error {
 	return nil
 }
 
-func failActivation(c *entropy.Completion, err error) error {
-	c.Outcome, c.Reason, c.ExitCode = entropy.OutcomeFailed, entropy.ReasonExit, new(1)
+func failActivation(c *jobs.Completion, err error) error {
+	c.Outcome, c.Reason, c.ExitCode = jobs.OutcomeFailed, entropy.ReasonExit, new(1)
 	c.Message = cut("its environment was not activated: " + err.Error())
 	return errSetupFailed
 }

@@ -7,10 +7,11 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/batch"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // beginBatch connects the run of a batch job to package batch.
-func (r *run) beginBatch(b *slot, c *entropy.Completion) error {
+func (r *run) beginBatch(b *slot, c *jobs.Completion) error {
 	it, view, temp := &r.item, r.directory.view, r.place.temp
 	if it.Assignment.Spec.Batch == nil {
 		return nil

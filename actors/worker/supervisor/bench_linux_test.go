@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // BenchmarkShortJobs runs an array on four slots, and reports the CPU time that each process uses per job.
@@ -86,11 +87,11 @@ func runArray(b *testing.B, e *Engine, it StartItem) (cpu time.Duration) {
 		}
 		var ds []spool.Decision
 		for _, x := range exits {
-			if x.Completion.Outcome != entropy.OutcomeSucceeded {
+			if x.Completion.Outcome != jobs.OutcomeSucceeded {
 				b.Fatalf("%+v", x.Completion)
 			}
 			cpu += x.Completion.Usage.UserCPU.D() + x.Completion.Usage.SystemCPU.D()
-			ds, decided = append(ds, spool.Decision{AssignmentID: x.ID(), Verdict: entropy.VerdictAccepted}), decided+1
+			ds, decided = append(ds, spool.Decision{AssignmentID: x.ID(), Verdict: jobs.VerdictAccepted}), decided+1
 		}
 		if err == nil {
 			err = e.Decide(ds)

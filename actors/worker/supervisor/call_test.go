@@ -34,7 +34,7 @@ func TestAnEvictedInterpreterExitsByItself(t *testing.T) {
 		atExit, job string
 	}{
 		"the job does not wait for a slot": {nil, "until [ -e started ]; do sleep 0.01; done", "touch started"},
-		"the job waits for memory":         {entropy.Resources{entropy.ResourceMemory: 60 * entropy.Unit}, "true", "test -e flushed"},
+		"the job waits for memory":         {entropy.Resources{jobs.ResourceMemory: 60 * entropy.Unit}, "true", "test -e flushed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, e := t.TempDir(), testEngine(t, t.TempDir())
@@ -42,7 +42,7 @@ func TestAnEvictedInterpreterExitsByItself(t *testing.T) {
 			job := sh("b", "cd "+dir+"; "+c.job)
 			job.Assignment.Resources = c.memory
 			begin(t, e, job)
-			if end := nextExit(t, e, x.Completion.CompletionSeq).Completion; end.Outcome != entropy.OutcomeSucceeded {
+			if end := nextExit(t, e, x.Completion.CompletionSeq).Completion; end.Outcome != jobs.OutcomeSucceeded {
 				t.Errorf("%+v", end)
 			}
 			awaitFile(t, filepath.Join(dir, "flushed"))
@@ -58,7 +58,7 @@ func TestACrashedCallIsChargedTheUnreportedCPU(t *testing.T) {
 			x := run1(t, e, shellCall(t, e, "a", script))
 			begin(t, e, shellCall(t, e, "b", script))
 			c := nextExit(t, e, x.Completion.CompletionSeq).Completion
-			if c.Outcome != entropy.OutcomeFailed || (c.Usage.UserCPU+c.Usage.SystemCPU > 0) != want {
+			if c.Outcome != jobs.OutcomeFailed || (c.Usage.UserCPU+c.Usage.SystemCPU > 0) != want {
 				t.Errorf("%+v, usage %+v", c, c.Usage)
 			}
 		})

@@ -16,6 +16,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/longlog"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -161,8 +162,8 @@ type diagnosis struct {
 
 // explainEnd adds diagnostics to a completion. The run's processes must be gone and its logs complete. h is the
 // launcher that started t, or nil, and lost is the error from writing the logs, if any.
-func (d *diagnosis) explainEnd(c *entropy.Completion, t *tree, h *launcher, lost error) {
-	failed := c.Outcome == entropy.OutcomeFailed
+func (d *diagnosis) explainEnd(c *jobs.Completion, t *tree, h *launcher, lost error) {
+	failed := c.Outcome == jobs.OutcomeFailed
 	if d.explained {
 		h.leave(&d.item.Assignment)
 		return
@@ -189,11 +190,11 @@ func (d *diagnosis) explainEnd(c *entropy.Completion, t *tree, h *launcher, lost
 
 // explainMemory adds an OOM kill or an exceeded limit to the completion, or otherwise explains the signal that ended
 // the job.
-func (d *diagnosis) explainMemory(c *entropy.Completion, g *cgroup) {
+func (d *diagnosis) explainMemory(c *jobs.Completion, g *cgroup) {
 	kill := c.Signal == "SIGKILL" || c.ExitCode != nil && *c.ExitCode == 128+int(unix.SIGKILL)
 	after := g.counters()
 	after.host = d.memory.host
-	if kill || c.Outcome == entropy.OutcomeFailed {
+	if kill || c.Outcome == jobs.OutcomeFailed {
 		after.host = d.hostKills.now()
 	}
 	over := d.overLimit(after)
@@ -212,7 +213,7 @@ func (d *diagnosis) explainMemory(c *entropy.Completion, g *cgroup) {
 	case ours:
 	case kill && after.host > d.memory.host:
 		said = "most likely out of memory: the kernel's OOM killer killed processes on this host while it ran; " + peakWords(c.Usage)
-	case c.Outcome == entropy.OutcomeFailed && after.host > d.memory.host:
+	case c.Outcome == jobs.OutcomeFailed && after.host > d.memory.host:
 		said = "possibly out of memory: the kernel's OOM killer killed processes on this host while it ran, perhaps one of the job's; " + peakWords(c.Usage)
 	case signalWords[signal] != "":
 		said = signalWords[signal]
@@ -224,7 +225,7 @@ func (d *diagnosis) explainMemory(c *entropy.Completion, g *cgroup) {
 	if said == "" {
 		return
 	}
-	if c.Outcome == entropy.OutcomeFailed {
+	if c.Outcome == jobs.OutcomeFailed {
 		c.Message = cut(c.Message + "; " + said)
 		return
 	}
@@ -232,7 +233,7 @@ func (d *diagnosis) explainMemory(c *entropy.Completion, g *cgroup) {
 }
 
 // peakWords describes a job's peak memory use.
-func peakWords(u *entropy.Usage) string {
+func peakWords(u *jobs.Usage) string {
 	if u.MaxMemory > 0 {
 		return "its processes together peaked at " + bytesWords(u.MaxMemory)
 	}

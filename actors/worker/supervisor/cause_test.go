@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 )
 
@@ -48,7 +49,7 @@ func TestPythonHelpersAreNotLeftovers(t *testing.T) {
 				sh -c 'echo >&3; read x <never' "from $m import main; main(3)" &
 				read x <&3
 			done`
-		if c := run1(t, e, sh("a", script)).Completion; c.Outcome != entropy.OutcomeSucceeded || strings.Contains(strings.Join(c.Notes, "\n"), "left processes") {
+		if c := run1(t, e, sh("a", script)).Completion; c.Outcome != jobs.OutcomeSucceeded || strings.Contains(strings.Join(c.Notes, "\n"), "left processes") {
 			t.Errorf("outcome %s, notes %q", c.Outcome, c.Notes)
 		}
 	})
@@ -59,7 +60,7 @@ func TestPythonHelpersAreNotLeftovers(t *testing.T) {
 func TestJobFillsTheDisk(t *testing.T) {
 	e := testEngine(t, leftovers.SmallDisk(t, "4M"))
 	c := run1(t, e, sh("a", "cat /dev/zero >fill; cat /dev/zero >>fill")).Completion
-	if c.Outcome != entropy.OutcomeFailed || !strings.Contains(c.Message, "no space left on device") {
+	if c.Outcome != jobs.OutcomeFailed || !strings.Contains(c.Message, "no space left on device") {
 		t.Errorf("%+v", c)
 	}
 }
@@ -75,7 +76,7 @@ func TestFullWorkingDirectory(t *testing.T) {
 	}
 	for _, x := range exits(t, e, 2) {
 		c := x.Completion
-		if (c.Outcome == entropy.OutcomeSucceeded) != (x.ID() == "careless") {
+		if (c.Outcome == jobs.OutcomeSucceeded) != (x.ID() == "careless") {
 			t.Errorf("%s: %+v", x.ID(), c)
 		}
 		if text := c.Message + strings.Join(c.Notes, "\n"); !strings.Contains(text, "the disk for its working directory is full") {
@@ -96,7 +97,7 @@ func TestMemoryOfControlGroups(t *testing.T) {
 	d := &diagnosis{item: new(StartItem), stop: new(stopState), hostKills: new(hostKills), memory: memoryCounters{peak: 5 << 20}}
 	write("memory.peak", "3221225472\n")
 	code := 1
-	c := entropy.Completion{Outcome: entropy.OutcomeFailed, ExitCode: &code, Message: "exited with code 1", Usage: &entropy.Usage{MaxRSS: 1 << 20}}
+	c := jobs.Completion{Outcome: jobs.OutcomeFailed, ExitCode: &code, Message: "exited with code 1", Usage: &jobs.Usage{MaxRSS: 1 << 20}}
 	d.explainMemory(&c, g)
 	if want := "exited with code 1; out of memory: the kernel killed one of its processes; its processes together peaked at 3.0 GiB"; c.Message != want || c.Usage.MaxMemory != 3<<30 {
 		t.Errorf("%q, %+v", c.Message, c.Usage)

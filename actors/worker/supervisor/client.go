@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 )
 
@@ -173,7 +174,7 @@ func (c *Client) UpdateGrants(ctx context.Context, o grantqueue.Order[StartItem]
 }
 
 // Stop asks assignments to end; see [Engine.Stop].
-func (c *Client) Stop(ctx context.Context, stops []entropy.StopDirective) error {
+func (c *Client) Stop(ctx context.Context, stops []jobs.StopDirective) error {
 	return c.call(ctx, opStop, stopBody{stops}, nil)
 }
 

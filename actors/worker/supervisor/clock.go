@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // minSetupLimit is the shortest time limit of a job's setup.
@@ -23,7 +24,7 @@ const minSetupLimit = time.Hour
 type runClock struct {
 	job *runClock // for a setup or an interpreter, the clock of its job, which has the time limit
 
-	assignment *entropy.Assignment
+	assignment *jobs.Assignment
 	watch      *deadline.Watch
 	began      time.Duration
 	maxTime    time.Duration

@@ -15,6 +15,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/propagate"
 	"github.com/entropy-fabric/entropy/internal/host/terminal"
 	"github.com/entropy-fabric/entropy/internal/tunnel"
@@ -46,7 +47,7 @@ const lingerTimeout = 10 * time.Minute
 // the agent, after which the client should get all output, even if the log cannot hold it.
 const detachTimeout = time.Minute
 
-func newConsole(a *entropy.Assignment, signal func(name string)) *console {
+func newConsole(a *jobs.Assignment, signal func(name string)) *console {
 	spec := a.Spec.Console
 	c := &console{tty: spec.TTY, rows: spec.Rows, cols: spec.Cols, job: entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID}, fed: make(chan struct{})}
 	conf := tunnel.Config{Out: 2, In: []io.Writer{(*consoleInput)(c)}, OnlyOut: true, Attempt: a.Attempt, Resize: c.resize, Signal: signal}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/propagate"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -54,7 +55,7 @@ func TestConsoleBeginsWithItsClient(t *testing.T) {
 		if l := e.consoles.unattended(); len(l) != 2 {
 			t.Errorf("without a client are %+v", l)
 		}
-		e.Stop([]entropy.StopDirective{{AssignmentID: "b", Reason: entropy.ReasonCancel}})
+		e.Stop([]jobs.StopDirective{{AssignmentID: "b", Reason: entropy.ReasonCancel}})
 		if x := nextExit(t, e, 0); x.ID() != "b" || x.Completion.Reason != entropy.ReasonCancel || x.Stdout > 0 {
 			t.Errorf("canceled before its client came: %+v", x)
 		}
@@ -83,7 +84,7 @@ func TestConsoleHangsUp(t *testing.T) {
 		b, _ := os.ReadFile(e.root.Dir("a").Log("stdout"))
 		return strings.Contains(string(b), "ready")
 	})
-	e.Stop([]entropy.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
+	e.Stop([]jobs.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
 	x := nextExit(t, e, 0)
 	await.Value(t, "the end of the output", c.peer.Done())
 	if c.out.String() != "33 111\r\nready\r\nbye\r\n" || x.Completion.ExitCode == nil || *x.Completion.ExitCode != 7 {
@@ -110,7 +111,7 @@ func TestConsoleEndsWhileItsTerminalIsOpen(t *testing.T) {
 	_, _ = io.WriteString(c.peer.Out(0), "\n")
 	x := nextExit(t, e, 0).Completion
 	await.Value(t, "the end of the output", c.peer.Done())
-	if x.Outcome != entropy.OutcomeSucceeded || !strings.HasSuffix(c.out.String(), "\n3000\r\n") {
+	if x.Outcome != jobs.OutcomeSucceeded || !strings.HasSuffix(c.out.String(), "\n3000\r\n") {
 		t.Errorf("%d bytes of output, %+v", c.out.Len(), x)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobenv"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // errClosing aborts a run if the engine closes before its result is known.
@@ -155,8 +156,8 @@ func (b *box) remove(status unix.WaitStatus) error {
 
 // describe replaces the runtime client's exit status in c with the container's. reason is why the run was stopped, if it
 // was. The client's output, in the file stderr, must be complete.
-func (b *box) describe(c *entropy.Completion, reason entropy.Reason, stderr string) {
-	c.Usage = &entropy.Usage{} // the client's resource usage is irrelevant
+func (b *box) describe(c *jobs.Completion, reason entropy.Reason, stderr string) {
+	c.Usage = &jobs.Usage{} // the client's resource usage is irrelevant
 	if reason != "" {
 		c.ExitCode, c.Signal = nil, "" // these describe the client
 		if code := b.end.Code; !container.Ambiguous(code) {

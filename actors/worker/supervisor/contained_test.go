@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/container/containertest"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -80,7 +81,7 @@ func containedRun(t *testing.T, e *Engine, rt *container.Runtime) {
 	it.Assignment.Spec.Env = map[string]string{"MINE": "two\nlines", "PATH": "/mine", "HOME": "/own", "ENTROPY_ASSIGNMENT_ID": "forged"}
 	x := run1(t, e, it)
 	out := logOf(t, e, "a", "stdout")
-	if c := x.Completion; c.Outcome != entropy.OutcomeSucceeded || c.ExitCode == nil || *c.ExitCode != 0 || c.Usage == nil || c.Usage.Wall == 0 || len(c.Artifacts) != 2 {
+	if c := x.Completion; c.Outcome != jobs.OutcomeSucceeded || c.ExitCode == nil || *c.ExitCode != 0 || c.Usage == nil || c.Usage.Wall == 0 || len(c.Artifacts) != 2 {
 		t.Fatalf("completion %+v\n%s\n%s", c, out, logOf(t, e, "a", "stderr"))
 	}
 	for _, want := range []string{"input\n/entropy/work\n", "\nMINE=two\nlines\n", "\nPATH=/mine\n", "\nHOME=/own\n", "\nENTROPY_ASSIGNMENT_ID=a\n",
@@ -106,14 +107,14 @@ func TestContainedEnds(t *testing.T) {
 
 func containedEnds(t *testing.T, e *Engine, rt *container.Runtime) {
 	type want struct {
-		outcome   entropy.Outcome
+		outcome   jobs.Outcome
 		reason    entropy.Reason
 		code      int // −1 means no exit code
 		permanent bool
 		message   string
 	}
 	failed := func(code int, message string) want {
-		return want{entropy.OutcomeFailed, entropy.ReasonExit, code, false, message}
+		return want{jobs.OutcomeFailed, entropy.ReasonExit, code, false, message}
 	}
 	file := e.root.Dir("none").Path() + "-file"
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
@@ -129,22 +130,22 @@ func containedEnds(t *testing.T, e *Engine, rt *container.Runtime) {
 		"segv":     {func(it *StartItem) { it.Assignment.Spec.Command = []string{"/box", "exit", "139"} }, failed(139, "SIGSEGV")},
 		"missing":  {func(it *StartItem) { it.Assignment.Spec.Command = []string{"/nosuch"} }, failed(127, "nosuch")},
 		"not-exec": {func(it *StartItem) { it.Assignment.Spec.Command = []string{"/etc"} }, failed(126, "/etc")},
-		"own-cmd":  {func(it *StartItem) { it.Assignment.Spec.Command = nil }, want{entropy.OutcomeSucceeded, "", 0, false, ""}},
+		"own-cmd":  {func(it *StartItem) { it.Assignment.Spec.Command = nil }, want{jobs.OutcomeSucceeded, "", 0, false, ""}},
 		"no-image": {func(it *StartItem) {
 			it.Assignment.Spec.Image = emptyRegistry(t) + "/nosuch:1"
 			if other := *rt; rt.Kind == container.Podman {
 				other.Args = []string{"--tls-verify=false"}
 				it.Runtime = &other
 			}
-		}, want{entropy.OutcomeFailed, entropy.ReasonExit, -1, true, "unknown"}},
+		}, want{jobs.OutcomeFailed, entropy.ReasonExit, -1, true, "unknown"}},
 		"no-registry": {func(it *StartItem) { it.Assignment.Spec.Image = "localhost:1/x" },
-			want{entropy.OutcomeFailed, entropy.ReasonWorkerError, -1, false, "pulled"}},
+			want{jobs.OutcomeFailed, entropy.ReasonWorkerError, -1, false, "pulled"}},
 		"bad-option": {func(it *StartItem) {
 			other := *rt
 			other.Args = []string{"--mount=type=bind,source=/nonexistent,target=/x"}
 			it.Runtime = &other
-		}, want{entropy.OutcomeFailed, entropy.ReasonWorkerError, -1, false, "nonexistent"}},
-		"no-runtime": {func(it *StartItem) { it.Runtime = nil }, want{entropy.OutcomeFailed, entropy.ReasonWorkerError, -1, false, "no container runtime"}},
+		}, want{jobs.OutcomeFailed, entropy.ReasonWorkerError, -1, false, "nonexistent"}},
+		"no-runtime": {func(it *StartItem) { it.Runtime = nil }, want{jobs.OutcomeFailed, entropy.ReasonWorkerError, -1, false, "no container runtime"}},
 	}
 	var ended []spool.Exit
 	for id, c := range cases { // one at a time: on a slow machine, concurrent podman commands can time out
@@ -223,12 +224,12 @@ func containedStop(t *testing.T, e *Engine, rt *container.Runtime) {
 		awaitFile(t, e.root.Dir(id).Artifacts()+"/ready")
 	}
 	began := time.Now()
-	e.Stop([]entropy.StopDirective{{AssignmentID: "deaf", Reason: entropy.ReasonCancel}, {AssignmentID: "polite", Reason: entropy.ReasonCancel}})
+	e.Stop([]jobs.StopDirective{{AssignmentID: "deaf", Reason: entropy.ReasonCancel}, {AssignmentID: "polite", Reason: entropy.ReasonCancel}})
 	for _, x := range exits(t, e, 3) {
 		c := x.Completion
-		want := entropy.OutcomeStopped
+		want := jobs.OutcomeStopped
 		if x.ID() == "late" {
-			want = entropy.OutcomeFailed
+			want = jobs.OutcomeFailed
 		}
 		if c.Outcome != want || (c.Reason == entropy.ReasonTimeout) != (x.ID() == "late") {
 			t.Errorf("%s: %+v", x.ID(), c)
@@ -259,7 +260,7 @@ func TestContainedContract(t *testing.T) {
 
 func containedContract(t *testing.T, e *Engine, rt *container.Runtime) {
 	it := boxed(rt, "a", "deaf", "write", "$ENTROPY_ARTIFACT_DIR/ready", "yes", "wait")
-	it.Assignment.Spec.Disconnect.Worker = entropy.DisconnectStop
+	it.Assignment.Spec.Disconnect.Worker = jobs.DisconnectStop
 	it.Trust = boottime.Now() + time.Hour
 	begin(t, e, it)
 	awaitFile(t, e.root.Dir("a").Artifacts()+"/ready")
@@ -278,7 +279,7 @@ func containedContract(t *testing.T, e *Engine, rt *container.Runtime) {
 			t.Errorf("process %d was left to the runtime:\n%s", pid, status)
 		}
 	}
-	if c := nextExit(t, e, 0).Completion; c.Outcome != entropy.OutcomeStopped || c.Reason != entropy.ReasonContract {
+	if c := nextExit(t, e, 0).Completion; c.Outcome != jobs.OutcomeStopped || c.Reason != entropy.ReasonContract {
 		t.Errorf("completion %+v", c)
 	}
 }
@@ -297,7 +298,7 @@ func containedClientKilled(t *testing.T, e *Engine, rt *container.Runtime) {
 		killIf(pid, func() bool { return true })
 	}
 	e.children.entries.Unlock()
-	if c := nextExit(t, e, 0).Completion; c.Outcome != entropy.OutcomeFailed || c.Reason != entropy.ReasonWorkerError {
+	if c := nextExit(t, e, 0).Completion; c.Outcome != jobs.OutcomeFailed || c.Reason != entropy.ReasonWorkerError {
 		t.Errorf("completion %+v", c)
 	}
 	if left := processesOf(e, "a"); len(left) > 0 {
@@ -319,7 +320,7 @@ func containedCwd(t *testing.T, e *Engine, rt *container.Runtime) {
 	it := boxed(rt, "a", "pwd", "write", "result.txt", "x")
 	it.Assignment.Spec.Cwd, it.Assignment.Spec.Artifacts = dir, []string{"*.txt"}
 	x := run1(t, e, it)
-	if out := logOf(t, e, "a", "stdout"); x.Completion.Outcome != entropy.OutcomeSucceeded || out != dir+"\n" || len(x.Completion.Artifacts) != 1 {
+	if out := logOf(t, e, "a", "stdout"); x.Completion.Outcome != jobs.OutcomeSucceeded || out != dir+"\n" || len(x.Completion.Artifacts) != 1 {
 		t.Errorf("%+v, printed %q, %s", x.Completion, out, logOf(t, e, "a", "stderr"))
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves W-6: a run that writes nothing reuses the directories of an earlier run, so no file or directory is created or removed.
@@ -33,7 +34,7 @@ func TestRunMakesNoFiles(t *testing.T) {
 		id := fmt.Sprint("a", i)
 		begin(t, e, sh(id, "exit 0"))
 		after = nextExit(t, e, after).Completion.CompletionSeq
-		if err := e.Decide([]spool.Decision{{AssignmentID: entropy.AssignmentID(id), Verdict: entropy.VerdictAccepted}}); err != nil {
+		if err := e.Decide([]spool.Decision{{AssignmentID: entropy.AssignmentID(id), Verdict: jobs.VerdictAccepted}}); err != nil {
 			t.Fatal(err)
 		}
 		var events [64 << 10]byte

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/ownpath"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 )
@@ -36,7 +37,7 @@ func (it *StartItem) attempt() jobdir.Attempt {
 }
 
 // lockDirectory locks the submitter's directory if the job runs there. Call unlock even after an error.
-func (r *run) lockDirectory(c *entropy.Completion, log io.Writer) (unlock func(), err error) {
+func (r *run) lockDirectory(c *jobs.Completion, log io.Writer) (unlock func(), err error) {
 	if !r.item.inPlace() {
 		return func() {}, nil
 	}
@@ -97,7 +98,7 @@ func (d *directory) stampProject() (err error) {
 }
 
 // restoreCopy completes the job's copy of the submitter's directory, if it runs in one.
-func (d *directory) restoreCopy(c *entropy.Completion, log io.Writer) (err error) {
+func (d *directory) restoreCopy(c *jobs.Completion, log io.Writer) (err error) {
 	if a := &d.item.Assignment; hereInCopy(&a.Spec) { // the agent has placed its files
 		warnings, err := jobdir.CheckStart(d.place.dir)
 		for i := 0; i < len(warnings) && !a.Guest(); i++ {

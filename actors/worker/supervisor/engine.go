@@ -31,6 +31,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -40,7 +42,7 @@ const DefaultMaxLog = 16 << 20
 
 // StartItem is a request to start an assignment.
 type StartItem struct {
-	Assignment entropy.Assignment `json:"assignment"`
+	Assignment jobs.Assignment    `json:"assignment"`
 	Trust      time.Duration      `json:"trust"`              // until when the lease can be trusted, on the boot clock
 	MaxLog     int64              `json:"max_log,omitempty"`  // bytes kept of each output stream; 0 means DefaultMaxLog
 	Runtime    *container.Runtime `json:"runtime,omitempty"`  // the container runtime; nil if the job has no image
@@ -230,7 +232,7 @@ func (e *Engine) startBy(items []StartItem, by time.Duration) ([]*entropy.Error,
 	starts := make([]spool.Start, 0, len(items))
 	index := make([]int, 0, len(items))
 	for i, it := range items {
-		if err := entropy.ValidateID("assignment", string(it.Assignment.AssignmentID)); err != nil {
+		if err := core.ValidateID("assignment", string(it.Assignment.AssignmentID)); err != nil {
 			results[i] = entropy.AsError(err)
 			continue
 		}
@@ -269,7 +271,7 @@ func (e *Engine) begin(it StartItem) {
 	r := newRun(e, &it, e.root.Dir(it.Assignment.AssignmentID), new(meter.Meter))
 	r.starter.umask = umask
 	if spec.Setup != nil {
-		r.setup.phase.Store(new(entropy.PhaseSetup))
+		r.setup.phase.Store(new(jobs.PhaseSetup))
 		r.setup.proceed = make(chan struct{}, 1)
 	}
 	if spec.Console != nil {
@@ -292,7 +294,7 @@ func (e *Engine) begin(it StartItem) {
 // grace period is capped at a third of the lease's TTL, so that a short lease still leaves time to work.
 func (it *StartItem) limits() deadline.Limits {
 	spec := &it.Assignment.Spec
-	l := deadline.Limits{Trust: it.Trust, Contract: spec.Disconnect.Worker == entropy.DisconnectStop, Grace: spec.Grace.D()}
+	l := deadline.Limits{Trust: it.Trust, Contract: spec.Disconnect.Worker == jobs.DisconnectStop, Grace: spec.Grace.D()}
 	if most := it.Assignment.TTL.D() / 3; l.Contract && l.Grace == 0 && most > 0 {
 		l.Grace = min(most, deadline.DefaultGrace)
 	}
@@ -338,18 +340,18 @@ func (e *Engine) finish(r *run, x spool.Exit) {
 
 // charge fails the job that is suspected of having sent SIGTERM to the supervisor. The other jobs that the resulting
 // shutdown ends count only as stopped.
-func (e *Engine) charge(c *entropy.Completion) {
+func (e *Engine) charge(c *jobs.Completion) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if c.JobID == e.suspect && c.Reason == entropy.ReasonContract {
-		c.Outcome, c.Reason = entropy.OutcomeFailed, entropy.ReasonWorkerError
+		c.Outcome, c.Reason = jobs.OutcomeFailed, entropy.ReasonWorkerError
 		c.Message = "the worker's supervisor received SIGTERM, most likely from this job"
 	}
 }
 
 // Stop sends TERM to the given assignments, and kills their process trees after the grace period. It ignores
 // assignments that are neither starting nor running.
-func (e *Engine) Stop(stops []entropy.StopDirective) {
+func (e *Engine) Stop(stops []jobs.StopDirective) {
 	for _, s := range stops {
 		e.starting.Stop(s)
 		e.watch.Obey(s)
@@ -382,7 +384,7 @@ func (e *Engine) Held(ctx context.Context) ([]entropy.Held, error) {
 	for i := range held {
 		held[i].Phase = e.setupPhase(held[i].AssignmentID)
 		if _, reads := e.reading.Load(held[i].AssignmentID); reads && !held[i].Spooled {
-			held[i].Phase = entropy.PhaseFiles
+			held[i].Phase = jobs.PhaseFiles
 		}
 		e.addSample(&held[i])
 	}

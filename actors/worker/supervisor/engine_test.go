@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/longlog"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -81,7 +82,7 @@ func first[A, B any](a A, _ B) A { return a }
 
 // sh returns a start request for an assignment that runs a shell script.
 func sh(id, script string) StartItem {
-	return StartItem{Trust: boottime.Now() + time.Hour, Assignment: entropy.Assignment{JobID: entropy.JobID("job-" + id), AssignmentID: entropy.AssignmentID(id), Attempt: 1,
+	return StartItem{Trust: boottime.Now() + time.Hour, Assignment: jobs.Assignment{JobID: entropy.JobID("job-" + id), AssignmentID: entropy.AssignmentID(id), Attempt: 1,
 		Spec: entropy.JobSpec{Command: []string{"/bin/sh", "-c", script}, Grace: entropy.Duration(100 * time.Millisecond)}}}
 }
 
@@ -146,7 +147,7 @@ func TestRunDescribesTheProcess(t *testing.T) {
 		it.Assignment.Spec.Env = map[string]string{"MINE": "1", "ENTROPY_ASSIGNMENT_ID": "forged"}
 		x := run1(t, e, it)
 		c := x.Completion
-		if c.Outcome != entropy.OutcomeFailed || c.Reason != entropy.ReasonExit || c.ExitCode == nil || *c.ExitCode != 3 || c.Usage == nil || c.Usage.Wall == 0 {
+		if c.Outcome != jobs.OutcomeFailed || c.Reason != entropy.ReasonExit || c.ExitCode == nil || *c.ExitCode != 3 || c.Usage == nil || c.Usage.Wall == 0 {
 			t.Fatalf("completion %+v", c)
 		}
 		out, err := os.ReadFile(e.root.Dir("a").Log("stdout"))
@@ -185,7 +186,7 @@ func TestTimeoutKillsWholeTree(t *testing.T) {
 		begin(t, e, it)
 		pid := awaitFile(t, dir+"/pid")
 		c := nextExit(t, e, 0).Completion
-		if c.Outcome != entropy.OutcomeFailed || c.Reason != entropy.ReasonTimeout {
+		if c.Outcome != jobs.OutcomeFailed || c.Reason != entropy.ReasonTimeout {
 			t.Fatalf("completion %+v", c)
 		}
 		if alive(t, pid) {
@@ -199,7 +200,7 @@ func TestBackgroundProcessesAreEnded(t *testing.T) {
 	everyWay(t, func(t *testing.T, e *Engine) {
 		dir := t.TempDir()
 		x := run1(t, e, sh("a", fmt.Sprintf(`setsid sh -c 'echo $$ > %[1]s/pid; exec sleep 600' & while [ ! -s %[1]s/pid ]; do sleep 0.01; done; echo done`, dir)))
-		if x.Completion.Outcome != entropy.OutcomeSucceeded {
+		if x.Completion.Outcome != jobs.OutcomeSucceeded {
 			t.Fatalf("completion %+v", x.Completion)
 		}
 		if pid := awaitFile(t, dir+"/pid"); alive(t, pid) {
@@ -217,14 +218,14 @@ func TestStop(t *testing.T) {
 		it.Assignment.Spec.Grace = entropy.Duration(20 * time.Second)
 		begin(t, e, it, sh("b", "exit 0"))
 		b := nextExit(t, e, 0).Completion
-		e.Stop([]entropy.StopDirective{{AssignmentID: "b", Reason: entropy.ReasonCancel}})
-		if b.AssignmentID != "b" || b.Outcome != entropy.OutcomeSucceeded {
+		e.Stop([]jobs.StopDirective{{AssignmentID: "b", Reason: entropy.ReasonCancel}})
+		if b.AssignmentID != "b" || b.Outcome != jobs.OutcomeSucceeded {
 			t.Fatalf("completion %+v", b)
 		}
 		awaitFile(t, dir+"/up")
-		e.Stop([]entropy.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
+		e.Stop([]jobs.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
 		a := nextExit(t, e, b.CompletionSeq).Completion
-		if a.Outcome != entropy.OutcomeStopped || a.Reason != entropy.ReasonCancel {
+		if a.Outcome != jobs.OutcomeStopped || a.Reason != entropy.ReasonCancel {
 			t.Fatalf("completion %+v", a)
 		}
 		if awaitFile(t, dir+"/saved") != "saved" {
@@ -245,7 +246,7 @@ func TestContractEndsBeforeTrust(t *testing.T) {
 		e.watch.Add("witness", deadline.Limits{Timeout: trust - killLead/2, Grace: 1}, witness{p})
 		c := nextExit(t, e, seq).Completion
 		e.watch.Remove("witness")
-		if c.Outcome != entropy.OutcomeStopped || c.Reason != entropy.ReasonContract || c.Signal != "SIGKILL" {
+		if c.Outcome != jobs.OutcomeStopped || c.Reason != entropy.ReasonContract || c.Signal != "SIGKILL" {
 			t.Fatalf("completion %+v", c)
 		}
 		if left := trust - boottime.Now(); left > killLead {
@@ -277,7 +278,7 @@ func beginRenewed(t *testing.T, e *Engine) (pid int, trust time.Duration, seq ui
 	for room := 200 * time.Millisecond; room < await.Within(10*time.Second); room *= 2 {
 		file := filepath.Join(t.TempDir(), "pid")
 		it := sh(fmt.Sprint("a", seq), fmt.Sprintf(`trap "" TERM; echo $$ > %s; exec sleep 600`, file))
-		it.Assignment.Spec.Disconnect.Worker = entropy.DisconnectStop
+		it.Assignment.Spec.Disconnect.Worker = jobs.DisconnectStop
 		term := boottime.Now() + room
 		it.Trust = term + it.Assignment.Spec.Grace.D() + killLead
 		trust = it.Trust + 400*time.Millisecond
@@ -307,7 +308,7 @@ func TestLogIsCapped(t *testing.T) {
 	log := longlog.Log{Name: e.root.Dir("a").Log("stdout"), Limit: it.MaxLog}
 	b := make([]byte, it.MaxLog)
 	n, _, err := log.ReadAt(b, 0)
-	if err != nil || x.Completion.Outcome != entropy.OutcomeSucceeded || x.Stdout != 5000013 || !strings.HasPrefix(string(b[:n]), "head\n") {
+	if err != nil || x.Completion.Outcome != jobs.OutcomeSucceeded || x.Stdout != 5000013 || !strings.HasPrefix(string(b[:n]), "head\n") {
 		t.Fatalf("%v, %+v, log begins %q", err, x, b[:min(n, 10)])
 	}
 	if n, _, err := log.ReadAt(b, x.Stdout-8); err != nil || string(b[:n]) != "the end\n" {
@@ -392,14 +393,14 @@ func TestRecoverEndsWhatWasLeft(t *testing.T) {
 		}
 		e2 := testEngine(t, copied)
 		x := nextExit(t, e2, 0)
-		if c := x.Completion; c.AssignmentID != "a" || c.Outcome != entropy.OutcomeFailed || c.Reason != entropy.ReasonWorkerError {
+		if c := x.Completion; c.AssignmentID != "a" || c.Outcome != jobs.OutcomeFailed || c.Reason != entropy.ReasonWorkerError {
 			t.Fatalf("completion %+v", c)
 		}
 		if alive(t, pid) {
 			t.Fatal("the left process is alive")
 		}
 		nextExit(t, e, 0)
-		if err := e2.Decide([]spool.Decision{{AssignmentID: "a", Verdict: entropy.VerdictAccepted}}); err != nil {
+		if err := e2.Decide([]spool.Decision{{AssignmentID: "a", Verdict: jobs.VerdictAccepted}}); err != nil {
 			t.Fatal(err)
 		}
 		if held, err := e2.Held(t.Context()); err != nil || len(held) != 0 {
@@ -434,7 +435,7 @@ func TestRemovedCgroupsAreReplaced(t *testing.T) {
 	}
 	for i, id := range []string{"a", "b", "c"} {
 		begin(t, e, sh(id, "grep -q /entropy/"+filepath.Base(e.groups.dir)+"/ /proc/self/cgroup"))
-		if c := nextExit(t, e, uint64(i)).Completion; c.Outcome != entropy.OutcomeSucceeded {
+		if c := nextExit(t, e, uint64(i)).Completion; c.Outcome != jobs.OutcomeSucceeded {
 			t.Fatalf("job %s has no cgroup: %+v", id, c)
 		}
 		e.groups.close()
@@ -466,7 +467,7 @@ func TestCannotExecute(t *testing.T) {
 		{"/bin/true", "/does/not/exist", 127, "working directory /does/not/exist does not exist"},
 		{"./x", "", 127, "contains only the job's inputs"},
 	} {
-		it := StartItem{Assignment: entropy.Assignment{JobID: "j", AssignmentID: entropy.AssignmentID(fmt.Sprint("a", i)), Spec: entropy.JobSpec{Command: []string{c.argv0}, Cwd: c.cwd}}}
+		it := StartItem{Assignment: jobs.Assignment{JobID: "j", AssignmentID: entropy.AssignmentID(fmt.Sprint("a", i)), Spec: entropy.JobSpec{Command: []string{c.argv0}, Cwd: c.cwd}}}
 		begin(t, e, it)
 		got := nextExit(t, e, uint64(i)).Completion
 		if got.ExitCode == nil || *got.ExitCode != c.code || !strings.Contains(got.Message, c.msg) {
@@ -502,7 +503,7 @@ func BenchmarkTrue(b *testing.B) {
 		}()
 		for b.Loop() {
 			room <- struct{}{}
-			e.Start([]StartItem{{Assignment: entropy.Assignment{JobID: "j", AssignmentID: entropy.AssignmentID(entropy.NewID()), Spec: entropy.JobSpec{Command: []string{"/bin/true"}}}}})
+			e.Start([]StartItem{{Assignment: jobs.Assignment{JobID: "j", AssignmentID: entropy.AssignmentID(entropy.NewID()), Spec: entropy.JobSpec{Command: []string{"/bin/true"}}}}})
 		}
 		b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "jobs/s")
 	})
@@ -523,7 +524,7 @@ func BenchmarkTrue(b *testing.B) {
 // proves L-2: if a job must stop with its lease, its grace period is capped, so that even a short lease leaves it time to run.
 func TestGraceIsPartOfTheLease(t *testing.T) {
 	for ttl, want := range map[time.Duration]time.Duration{3 * time.Second: time.Second, time.Minute: deadline.DefaultGrace} {
-		it := StartItem{Assignment: entropy.Assignment{TTL: entropy.Duration(ttl), Spec: entropy.JobSpec{Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}}}}
+		it := StartItem{Assignment: jobs.Assignment{TTL: entropy.Duration(ttl), Spec: entropy.JobSpec{Disconnect: entropy.Disconnect{Worker: jobs.DisconnectStop}}}}
 		if got := it.limits().Grace; got != want {
 			t.Errorf("with a lease of %s the grace is %s, want %s", ttl, got, want)
 		}
@@ -596,7 +597,7 @@ func TestZombieDoesNotBlockTheResult(t *testing.T) {
 	everyWay(t, func(t *testing.T, e *Engine) {
 		x := run1(t, e, sh("a", `cd `+t.TempDir()+`; mkfifo up
 			(sleep 600 & exec setsid env -i perl -e '$| = 1; print "\n"; select undef, undef, undef, 0.01 while -e "up"' >up) & read _ <up`))
-		if x.Completion.Outcome != entropy.OutcomeSucceeded {
+		if x.Completion.Outcome != jobs.OutcomeSucceeded {
 			t.Fatalf("completion %+v", x.Completion)
 		}
 	})
@@ -618,7 +619,7 @@ func TestAStopDuringABlockedStart(t *testing.T) {
 	e.mu.Lock() // as during a write to a stalled disk
 	go e.Start([]StartItem{sh("a", "touch "+ran)})
 	await.Until(t, "a stop to reach the blocked start", func() bool {
-		e.Stop([]entropy.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
+		e.Stop([]jobs.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
 		_, ok := e.starting.Stopped("a")
 		return ok
 	})

@@ -6,19 +6,20 @@ import (
 	"io"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/tunnel"
 )
 
 // execBody requests a command beside a running job.
 type execBody struct {
-	entropy.TunnelOrder
+	jobs.TunnelOrder
 	Allow string `json:"allow,omitempty"`
 }
 
 // Exec runs an order's command beside its job, until the returned connection closes. The connection carries the frames of
 // package tunnel. allowlist is the absolute path of the worker's allowlist, or "": the supervisor applies it, because only it
 // can find the program as the job would.
-func Exec(ctx context.Context, state string, o *entropy.TunnelOrder, allowlist string) (io.ReadWriteCloser, error) {
+func Exec(ctx context.Context, state string, o *jobs.TunnelOrder, allowlist string) (io.ReadWriteCloser, error) {
 	return openTunnel(ctx, state, opExec, execBody{*o, allowlist})
 }
 

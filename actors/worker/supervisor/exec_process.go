@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/procgroup"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -69,8 +70,8 @@ func (x *execution) execute(ctx context.Context, e *Engine) (code int, err error
 }
 
 // assignment identifies the command to the launcher, which must not confuse it with the job's own process.
-func (x *execution) assignment() *entropy.Assignment {
-	return &entropy.Assignment{JobID: x.request.JobID, AssignmentID: entropy.AssignmentID(x.id)}
+func (x *execution) assignment() *jobs.Assignment {
+	return &jobs.Assignment{JobID: x.request.JobID, AssignmentID: entropy.AssignmentID(x.id)}
 }
 
 // start starts the command. If its program is missing or cannot be executed, it also returns a shell's exit code for that.

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/exported"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/userdb"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // startup holds the settings that a run's first process started with.
@@ -28,7 +29,7 @@ type startup struct {
 // cannot block the run's lock.
 type execProgram struct {
 	startup
-	job  entropy.Assignment
+	job  jobs.Assignment
 	own  []string // the directories with the job's uploaded and built files
 	path string
 	argv []string

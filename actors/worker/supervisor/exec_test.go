@@ -12,7 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
@@ -40,7 +39,7 @@ func beside(t *testing.T, e *Engine, command ...string) *execClient {
 	go c.peer.Serve(near)
 	go func() {
 		defer close(c.served)
-		e.exec(t.Context(), far, &execBody{TunnelOrder: entropy.TunnelOrder{AssignmentID: "a", Exec: &jobs.Exec{Command: command}}})
+		e.exec(t.Context(), far, &execBody{TunnelOrder: jobs.TunnelOrder{AssignmentID: "a", Exec: &jobs.Exec{Command: command}}})
 	}()
 	t.Cleanup(func() { r.Close(); c.leave() })
 	return c
@@ -96,7 +95,7 @@ func TestExecLifetime(t *testing.T) {
 		}
 		c = beside(t, e, "sh", "-c", stubborn+"touch done; yes") // its client reads nothing until the job has ended
 		child = c.number()
-		if x := nextExit(t, e, 0).Completion; x.Outcome != entropy.OutcomeSucceeded || strings.Contains(strings.Join(x.Notes, ""), "processes") || !gone(child) {
+		if x := nextExit(t, e, 0).Completion; x.Outcome != jobs.OutcomeSucceeded || strings.Contains(strings.Join(x.Notes, ""), "processes") || !gone(child) {
 			t.Errorf("%+v, child gone: %t", x, gone(child))
 		}
 		if _, exit := c.finish(); exit.Code != 137 || exit.Error == nil {
@@ -186,7 +185,7 @@ func TestExecInContainer(t *testing.T) {
 		}
 		c = waiting()
 		beside(t, e, "/box", "write", "done", "x")
-		if x := nextExit(t, e, 0).Completion; x.Outcome != entropy.OutcomeSucceeded {
+		if x := nextExit(t, e, 0).Completion; x.Outcome != jobs.OutcomeSucceeded {
 			t.Errorf("%+v", x)
 		}
 		if _, exit := c.finish(); exit.Code == 0 {

@@ -14,10 +14,11 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/batch"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/rsh"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // This file prepares multi-node jobs in which member 0 starts processes on the others, as mpirun does. Member 0 gets
-// an ssh replacement, and the other members run a server for its commands. See [entropy.LaunchFirst] and package
+// an ssh replacement, and the other members run a server for its commands. See [jobs.LaunchFirst] and package
 // guest.
 
 const (
@@ -40,7 +41,7 @@ func (p *place) makePass() error {
 		return err
 	}
 	if a.Spec.Cwd == "" && p.shared == "" {
-		if p.shared, err = p.e.root.NameScratch(a.AssignmentID, entropy.AttemptOf(a.AssignmentID)); err != nil {
+		if p.shared, err = p.e.root.NameScratch(a.AssignmentID, jobs.AttemptOf(a.AssignmentID)); err != nil {
 			return err
 		}
 	}
@@ -90,7 +91,7 @@ func (n *environment) guest() (program, error) {
 
 // slotsOf returns how many processes mpirun starts on a member: one per requested CPU, and at least one.
 // For a batch job it is the number of tasks.
-func slotsOf(a *entropy.Assignment, rank int) int {
+func slotsOf(a *jobs.Assignment, rank int) int {
 	if b := a.Spec.Batch; b != nil {
 		return batch.Tasks(b, rank)
 	}
@@ -98,7 +99,7 @@ func slotsOf(a *entropy.Assignment, rank int) int {
 }
 
 // addressLines returns MPICH's host file. It lists addresses, because MPICH processes use them to find each other.
-func addressLines(a *entropy.Assignment) string {
+func addressLines(a *jobs.Assignment) string {
 	var b strings.Builder
 	for i := range a.Places {
 		fmt.Fprintf(&b, "%s:%d\n", a.Places[i].Address, slotsOf(a, i))
@@ -107,7 +108,7 @@ func addressLines(a *entropy.Assignment) string {
 }
 
 // guestLines returns Open MPI's host file. It lists member names, which distinguish members on the same host.
-func guestLines(a *entropy.Assignment) string {
+func guestLines(a *jobs.Assignment) string {
 	var b strings.Builder
 	for rank := range a.Places {
 		name := guest.Name(rank)
@@ -157,7 +158,7 @@ func (n *environment) launching() (env []string) {
 	start := n.place.temp + "/" + startFile
 	means := map[string]string{"RSH": "/bin/sh " + start, // the command's first word must be a program that exists on all hosts
 		"PROGRAM": start, "ADDRESSES": n.place.temp + "/" + mpichHosts, "HOSTS": n.place.temp + "/" + mpiHosts,
-		"NET": network(a.Places), "MOST": strconv.Itoa(entropy.MaxMembers)}
+		"NET": network(a.Places), "MOST": strconv.Itoa(jobs.MaxMembers)}
 	list := append([]variable{{envStart, start}}, launchers...)
 	if n.item.As.UID == 0 && os.Geteuid() == 0 { // mpirun refuses root by default, but the worker is configured to run jobs as root
 		list = append(list, variable{"OMPI_ALLOW_RUN_AS_ROOT", "1"}, variable{"OMPI_ALLOW_RUN_AS_ROOT_CONFIRM", "1"})
@@ -182,7 +183,7 @@ func (n *environment) launching() (env []string) {
 
 // network returns the smallest IPv4 network that contains all members, such as 10.0.0.0/28, or "" if there is none.
 // It keeps MPI off a host's unroutable networks, such as container bridges.
-func network(places []entropy.MemberPlace) string {
+func network(places []jobs.MemberPlace) string {
 	var all netip.Prefix
 	for i := range places {
 		at, err := netip.ParseAddr(places[i].Address)

@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/guest"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/rsh"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // remotes tracks the commands that member 0 of a job starts on the other members.
@@ -19,11 +20,11 @@ type remotes struct {
 // check corrects the result of member 0, which starts commands on the job's other members. If the loss of a
 // member interrupted such a command or kept it from starting, member 0 counts as stopped, however its script handled
 // the error. Otherwise member 0's exit status is the job's result. It reports whether a member was lost.
-func (m *remotes) check(c *entropy.Completion) bool {
+func (m *remotes) check(c *jobs.Completion) bool {
 	if m == nil || m.pass.Rank > 0 {
 		return false
 	}
-	exited := c.Outcome == entropy.OutcomeSucceeded || c.Reason == entropy.ReasonExit
+	exited := c.Outcome == jobs.OutcomeSucceeded || c.Reason == entropy.ReasonExit
 	if !exited && c.Reason != entropy.ReasonMember {
 		return false
 	}
@@ -35,7 +36,7 @@ func (m *remotes) check(c *entropy.Completion) bool {
 		c.Decisive = exited
 		return false
 	}
-	c.Outcome, c.Reason, c.ExitCode, c.Signal = entropy.OutcomeStopped, entropy.ReasonMember, nil, ""
+	c.Outcome, c.Reason, c.ExitCode, c.Signal = jobs.OutcomeStopped, entropy.ReasonMember, nil, ""
 	c.Message = fmt.Sprintf("member %d at %s was stopped or unreachable while the job needed it", lost, m.pass.Places[lost].Endpoint())
 	return true
 }

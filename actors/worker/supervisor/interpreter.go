@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/warm"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/poolcall"
 )
 
@@ -33,7 +34,7 @@ type interpreter struct {
 	conn   *poolcall.Conn
 
 	exited chan struct{} // closed when its processes are gone; nil if none was started
-	end    entropy.Completion
+	end    jobs.Completion
 
 	user, system time.Duration // the CPU time that has been charged to calls
 }
@@ -47,8 +48,8 @@ func newInterpreter(e *Engine, call *StartItem) *interpreter {
 	a.AssignmentID, a.Spec.Env = id, maps.Clone(a.Spec.Env)
 	a.Spec.Inputs, _ = a.Spec.Pool.SplitInputs(a.Spec.Inputs)
 	delete(a.Spec.Env, poolcall.Variable)
-	if _, ok := a.Spec.Env[entropy.EnvToken]; ok && i.item.isWake() {
-		a.Spec.Env[entropy.EnvToken] = poolcall.IdleToken
+	if _, ok := a.Spec.Env[jobs.EnvToken]; ok && i.item.isWake() {
+		a.Spec.Env[jobs.EnvToken] = poolcall.IdleToken
 	}
 	e.warm.Add(1)
 	return i
@@ -91,7 +92,7 @@ func (i *interpreter) copyTemplate() error {
 }
 
 // start runs the setup and starts the process. c and log are those of the first call.
-func (i *interpreter) start(c *entropy.Completion, log *workspace.Log) error {
+func (i *interpreter) start(c *jobs.Completion, log *workspace.Log) error {
 	if err := i.setup.run(c, log); err != nil {
 		return err
 	}
@@ -121,7 +122,7 @@ func (i *interpreter) charge(call *meter.Meter, user, system time.Duration) {
 
 // chargeRest charges a call with the CPU time that no reply has reported: that of the setup, or of a call that never returned.
 func (i *interpreter) chargeRest(call *meter.Meter) {
-	var total entropy.Usage
+	var total jobs.Usage
 	i.meter.Summarize(&total, time.Now())
 	i.charge(call, max(0, total.UserCPU.D()-i.user), max(0, total.SystemCPU.D()-i.system))
 }
@@ -235,7 +236,7 @@ func (e *Engine) makeRoom(perSlot int, clock *runClock, halted <-chan struct{}) 
 }
 
 func (it *StartItem) reservedMemory() int64 {
-	return int64(it.Assignment.Resources[entropy.ResourceMemory] / entropy.Unit)
+	return int64(it.Assignment.Resources[jobs.ResourceMemory] / entropy.Unit)
 }
 
 // recoverInterpreters kills what is left of an earlier supervisor's interpreters, and removes their workspaces.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
@@ -91,7 +92,7 @@ func TestBounds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c := list[0].Completion; c.Outcome != entropy.OutcomeFailed || !strings.Contains(c.Message, "it exceeded its file size limit") {
+	if c := list[0].Completion; c.Outcome != jobs.OutcomeFailed || !strings.Contains(c.Message, "it exceeded its file size limit") {
 		t.Errorf("%+v", c)
 	}
 	if got := said("held"); len(got) != 3 || got[1] != "1" || got[2] != "0" {
@@ -100,7 +101,7 @@ func TestBounds(t *testing.T) {
 	if errs, err := s.client.Start(ctx, []StartItem{job("free")}); err != nil || errs[0] != nil {
 		t.Fatal(err, errs)
 	}
-	if list, err = s.client.Exits(ctx, list[0].Completion.CompletionSeq, 1); err != nil || list[0].Completion.Outcome != entropy.OutcomeSucceeded {
+	if list, err = s.client.Exits(ctx, list[0].Completion.CompletionSeq, 1); err != nil || list[0].Completion.Outcome != jobs.OutcomeSucceeded {
 		t.Errorf("the next job: %+v, %v", list, err)
 	}
 	if got := said("free"); len(got) != 3 || !tame() && got[1] != "0" {

@@ -7,9 +7,9 @@ import (
 	"math"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // outputDelay is how long a job's first output stays in memory before a log file is created. If the job succeeds within
@@ -34,14 +34,14 @@ func (l *logs) open(stream string) *workspace.Log {
 
 // end closes a run's logs and adds notes about truncation. It returns the write error if output was lost.
 func (l *logs) end(x *spool.Exit, b *slot) (lost error) {
-	var short entropy.Attachment
+	var short jobs.Attachment
 	reads := math.MaxInt
 	if l.item.Call != nil { // its threads and subprocesses may still be printing
 		reads = fullPipeReads
 	}
 	end := func(p *pipe, name string, whole *[]byte) int64 {
 		log := p.detachAfter(reads)
-		if x.Completion.Outcome == entropy.OutcomeSucceeded { // diagnosing a failure needs the log files
+		if x.Completion.Outcome == jobs.OutcomeSucceeded { // diagnosing a failure needs the log files
 			*whole = log.Take()
 		}
 		l.flush(log)

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/ownpath"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/runnable"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -37,7 +38,7 @@ func Check(spec *entropy.JobSpec) error {
 }
 
 // CheckAssignment is [Check] for an assignment. It skips the command on multi-node members that do not run it.
-func CheckAssignment(a *entropy.Assignment) error {
+func CheckAssignment(a *jobs.Assignment) error {
 	if !a.Guest() {
 		return Check(&a.Spec)
 	}

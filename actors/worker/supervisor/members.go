@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Environment variables and files that describe a multi-node job to each member.
@@ -68,7 +68,7 @@ func (p *place) writeHosts() error {
 	return os.WriteFile(p.temp+"/"+hostFile, []byte(hostLines(places)), 0o644)
 }
 
-func hostLines(places []entropy.MemberPlace) string {
+func hostLines(places []jobs.MemberPlace) string {
 	slots := make(map[string]int, len(places))
 	for i := range places {
 		slots[places[i].Address]++

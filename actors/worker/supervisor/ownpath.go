@@ -5,14 +5,14 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/exported"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/ownpath"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // openView connects the run of a job from sbatch or --here to package ownpath.
-func (d *directory) openView(c *entropy.Completion, log *workspace.Log) (err error) {
+func (d *directory) openView(c *jobs.Completion, log *workspace.Log) (err error) {
 	it, spec := d.item, &d.item.Assignment.Spec
 	if !exported.In(spec) {
 		return nil
@@ -44,7 +44,7 @@ func (d *directory) openView(c *entropy.Completion, log *workspace.Log) (err err
 }
 
 // prepareSetup adapts the exported variables of the run of a setup, and checks the paths that the setup names.
-func prepareSetup(p *place, inCopy bool, c *entropy.Completion) error {
+func prepareSetup(p *place, inCopy bool, c *jobs.Completion) error {
 	it, spec := p.item, &p.item.Assignment.Spec
 	spec.Env = exported.ForSetup(spec.Env, &it.As, workerPath())
 	if !inCopy || spec.Cwd != p.plan.Setup.Environment.Source() { // activation must see the job's search paths

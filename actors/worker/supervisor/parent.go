@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -67,7 +68,7 @@ const launcherFlag = "--foster"
 
 // start starts a process for a run, and returns its PID and its launcher. The launcher is nil if the supervisor itself
 // is the parent.
-func (p *parent) start(w *startRequest, a *entropy.Assignment) (int, *launcher, error) {
+func (p *parent) start(w *startRequest, a *jobs.Assignment) (int, *launcher, error) {
 	p.waiting.Add(1)
 	defer p.waiting.Add(-1)
 	p.mu.Lock()
@@ -253,7 +254,7 @@ func (h *launcher) enter(c child) {
 }
 
 // leave records the end of a run. If the run outlived the launcher, it returns a note for the result.
-func (h *launcher) leave(a *entropy.Assignment) string {
+func (h *launcher) leave(a *jobs.Assignment) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.running, a.AssignmentID)
@@ -301,9 +302,9 @@ const killedParent = "it ended together with its parent process, which it most l
 
 // diedWithParent checks whether the kernel killed a run because the launcher died, as happens under the disconnect
 // policy "stop". That counts as a failure only if the job itself killed the launcher. It reports whether it has changed c.
-func (s *starter) diedWithParent(c *entropy.Completion) bool {
+func (s *starter) diedWithParent(c *jobs.Completion) bool {
 	h := s.launcher
-	if h == nil || s.item.Assignment.Spec.Disconnect.Worker != entropy.DisconnectStop {
+	if h == nil || s.item.Assignment.Spec.Disconnect.Worker != jobs.DisconnectStop {
 		return false
 	}
 	select {
@@ -319,7 +320,7 @@ func (s *starter) diedWithParent(c *entropy.Completion) bool {
 	case h.suspect == job:
 		c.Message = killedParent
 	default:
-		c.Outcome, c.Reason = entropy.OutcomeStopped, entropy.ReasonContract
+		c.Outcome, c.Reason = jobs.OutcomeStopped, entropy.ReasonContract
 		c.Message = "its parent process was killed, so it was stopped to make sure that it does not run twice at once"
 	}
 	return true

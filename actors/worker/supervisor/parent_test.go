@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
@@ -187,7 +188,7 @@ func TestNobodyCame(t *testing.T) {
 func TestStoppedWithParent(t *testing.T) {
 	deadly := func(id, script string) StartItem {
 		it := sh(id, script)
-		it.Assignment.Spec.Disconnect.Worker = entropy.DisconnectStop
+		it.Assignment.Spec.Disconnect.Worker = jobs.DisconnectStop
 		return it
 	}
 	runs := t.TempDir() + "/runs"
@@ -205,7 +206,7 @@ func TestStoppedWithParent(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := list[0].Completion
-		if seq = c.CompletionSeq; c.Outcome != entropy.OutcomeStopped || c.Reason != entropy.ReasonContract {
+		if seq = c.CompletionSeq; c.Outcome != jobs.OutcomeStopped || c.Reason != entropy.ReasonContract {
 			t.Errorf("beside each other: %+v", c)
 		}
 	}
@@ -216,7 +217,7 @@ func TestStoppedWithParent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c := list[0].Completion; c.Outcome != entropy.OutcomeFailed || !strings.Contains(c.Message, "which it most likely killed") {
+	if c := list[0].Completion; c.Outcome != jobs.OutcomeFailed || !strings.Contains(c.Message, "which it most likely killed") {
 		t.Errorf("alone: %+v", c)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // A job reports progress in the last line of the file named by ENTROPY_PROGRESS. The job creates that file in its
@@ -41,14 +43,14 @@ func (p *place) report(contained bool) report {
 }
 
 // noteSnooze marks the completion as a snooze (a request to run again later) if the program asked for one; see
-// [entropy.ExitSnooze].
-func (p *place) noteSnooze(c *entropy.Completion, contained bool) {
-	if c.Reason != entropy.ReasonExit || c.ExitCode == nil || *c.ExitCode != entropy.ExitSnooze {
+// [jobs.ExitSnooze].
+func (p *place) noteSnooze(c *jobs.Completion, contained bool) {
+	if c.Reason != entropy.ReasonExit || c.ExitCode == nil || *c.ExitCode != jobs.ExitSnooze {
 		return
 	}
 	text := strings.TrimSpace(p.report(contained).tail())
 	text, asked := strings.CutPrefix(text[strings.LastIndexByte(text, '\n')+1:], "snooze ")
-	if d, err := entropy.ParseDuration(strings.TrimSpace(text)); asked && err == nil {
+	if d, err := core.ParseDuration(strings.TrimSpace(text)); asked && err == nil {
 		c.Snooze, c.RetryAfter, c.Message = true, entropy.Duration(d), "it asked to run again later"
 	} else if asked {
 		c.Message = fmt.Sprintf("it asked to snooze for %.40q, which is not a duration such as 10m", text)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
@@ -114,7 +115,7 @@ type startReply struct {
 }
 
 type stopBody struct {
-	Stop []entropy.StopDirective `json:"stop"`
+	Stop []jobs.StopDirective `json:"stop"`
 }
 
 type renewBody struct {

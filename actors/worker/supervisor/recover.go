@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/longlog"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -40,7 +41,7 @@ func (e *Engine) recover() error {
 		}
 		e.keepCopy(&s)
 		if !s.Salvage || !checkpoint.At(e.root.Dir(s.AssignmentID).Path()).Salvage() {
-			gone = append(gone, spool.Decision{AssignmentID: s.AssignmentID, Verdict: entropy.VerdictStop})
+			gone = append(gone, spool.Decision{AssignmentID: s.AssignmentID, Verdict: jobs.VerdictStop})
 		} else if err := e.reportRebooted(&s); err != nil {
 			return err
 		}
@@ -86,12 +87,12 @@ func (e *Engine) reportLeft(left []spool.Start) error {
 	for _, s := range left {
 		e.log.Warn("an assignment lost its supervisor; its processes were killed",
 			slog.String("assignment_id", string(s.AssignmentID)), slog.Bool("blamed", s.JobID == guilty))
-		x := spool.Exit{Completion: entropy.Completion{JobID: s.JobID, AssignmentID: s.AssignmentID,
-			Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonContract, StartedAt: s.At, FinishedAt: time.Now().UTC()}}
+		x := spool.Exit{Completion: jobs.Completion{JobID: s.JobID, AssignmentID: s.AssignmentID,
+			Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonContract, StartedAt: s.At, FinishedAt: time.Now().UTC()}}
 		c := &x.Completion
 		switch n := len(left) - 1; {
 		case s.JobID == guilty:
-			c.Outcome, c.Reason = entropy.OutcomeFailed, entropy.ReasonWorkerError
+			c.Outcome, c.Reason = jobs.OutcomeFailed, entropy.ReasonWorkerError
 			c.Message = "the worker's supervisor was killed, most likely by this job: no other job had just started"
 			if n == 0 {
 				c.Message = "the worker's supervisor was killed while only this job was running"
@@ -122,13 +123,13 @@ func (e *Engine) keepCopy(s *spool.Start) {
 
 // salvageable reports whether a job's checkpoint may be uploaded after a reboot; see spool.Start.Salvage.
 func salvageable(s *entropy.JobSpec) bool {
-	return s.Checkpoint != nil && s.Nodes == nil && !s.Retry.NoRetry && s.Disconnect.Worker != entropy.DisconnectStop
+	return s.Checkpoint != nil && s.Nodes == nil && !s.Retry.NoRetry && s.Disconnect.Worker != jobs.DisconnectStop
 }
 
 // reportRebooted spools the end of a run that a reboot interrupted, so that its checkpoint is uploaded.
 func (e *Engine) reportRebooted(s *spool.Start) error {
-	x := spool.Exit{Checkpoint: true, Completion: entropy.Completion{JobID: s.JobID, AssignmentID: s.AssignmentID, StartedAt: s.At, FinishedAt: time.Now().UTC(),
-		Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonContract, Message: "its host rebooted; its last checkpoint was recovered from the worker's disk"}}
+	x := spool.Exit{Checkpoint: true, Completion: jobs.Completion{JobID: s.JobID, AssignmentID: s.AssignmentID, StartedAt: s.At, FinishedAt: time.Now().UTC(),
+		Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonContract, Message: "its host rebooted; its last checkpoint was recovered from the worker's disk"}}
 	x.Stdout, x.Stderr = e.logSizes(s.AssignmentID)
 	return e.spool.Exit(x)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	filetree "github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
@@ -53,7 +54,7 @@ func TestARebootKeepsSyncedCheckpointsAndCopies(t *testing.T) {
 func TestAWorkspaceStaysUntilItsVerdictIsRecorded(t *testing.T) {
 	e := bareEngine(t, t.TempDir(), spool.Start{JobID: "j", AssignmentID: "a"})
 	e.removal = make(chan entropy.AssignmentID, 1)
-	if err := e.Decide([]spool.Decision{{AssignmentID: "a", Verdict: entropy.VerdictAccepted}}); err == nil || len(e.removal) > 0 {
+	if err := e.Decide([]spool.Decision{{AssignmentID: "a", Verdict: jobs.VerdictAccepted}}); err == nil || len(e.removal) > 0 {
 		t.Errorf("got %v, and %d workspaces are to be removed", err, len(e.removal))
 	}
 }
@@ -62,12 +63,12 @@ func TestAFailedJobDiscardsItsChangesOnlyOnRequest(t *testing.T) {
 	for onlyOnSuccess, want := range map[bool]int{true: 0, false: 1} {
 		e, item := bareEngine(t, t.TempDir()), &StartItem{FilesFollow: true}
 		if item.Assignment.Spec.Here = (&entropy.Here{Copy: true}); onlyOnSuccess {
-			item.Assignment.Spec.ArtifactsOn = entropy.ArtifactsOnSuccess
+			item.Assignment.Spec.ArtifactsOn = jobs.ArtifactsOnSuccess
 		}
 		p := &place{dir: e.root.Dir("a"), plan: workspace.Plan{Project: workspace.Layer(t.TempDir())}}
 		filetest.Must(t, os.WriteFile(p.plan.Project.ManifestFile(), new(filetree.Manifest).Encode(), 0o600))
 		filetest.Write(t, p.dir.Scratch(), filetest.Tree{"model": "half"})
-		x := spool.Exit{Completion: entropy.Completion{Outcome: entropy.OutcomeFailed}}
+		x := spool.Exit{Completion: jobs.Completion{Outcome: jobs.OutcomeFailed}}
 		(&results{e: e, item: item, place: p, directory: new(directory)}).noteUndeclared(&x, time.Time{})
 		if list, err := undeclared.LoadList(p.dir); err != nil || !x.Changes || len(list.Entries) != want || onlyOnSuccess && !list.Continued {
 			t.Errorf("only on success: %t; the changes are %+v: %v", onlyOnSuccess, list, err)

@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -61,7 +62,7 @@ func (s *results) collect(x *spool.Exit) error {
 	if err != nil && ctx.Err() != nil {
 		c := &x.Completion
 		s.stop.mu.Lock()
-		c.Outcome, c.Reason, c.Message = entropy.OutcomeStopped, s.stop.unwanted, "it was stopped while its artifacts were being collected"
+		c.Outcome, c.Reason, c.Message = jobs.OutcomeStopped, s.stop.unwanted, "it was stopped while its artifacts were being collected"
 		s.stop.mu.Unlock()
 		if c.Reason != entropy.ReasonCancel || !s.item.FilesFollow {
 			return nil
@@ -99,7 +100,7 @@ func (s *results) gather(ctx context.Context, x *spool.Exit, w workspace.Wanted)
 // Its inputs were in place at the given time.
 func (s *results) noteUndeclared(x *spool.Exit, prepared time.Time) {
 	spec, c := &s.item.Assignment.Spec, &x.Completion
-	discards := spec.ArtifactsOn == entropy.ArtifactsOnSuccess && c.Outcome != entropy.OutcomeSucceeded
+	discards := spec.ArtifactsOn == jobs.ArtifactsOnSuccess && c.Outcome != jobs.OutcomeSucceeded
 	var err error
 	switch {
 	case s.place.untouched || !s.item.FilesFollow || spec.Cwd != "" || s.item.inCopy():
@@ -108,7 +109,7 @@ func (s *results) noteUndeclared(x *spool.Exit, prepared time.Time) {
 		x.Changes, err = true, undeclared.Discard(s.place.dir)
 	case s.place.plan.Project != "":
 		err = s.listChanges(x)
-	case spec.Actor || c.Outcome == entropy.OutcomeStopped && c.Reason != entropy.ReasonCancel: // it will run again
+	case spec.Actor || c.Outcome == jobs.OutcomeStopped && c.Reason != entropy.ReasonCancel: // it will run again
 	default:
 		if note := undeclared.Note(s.place.dir, spec, c.Artifacts, prepared); note != "" {
 			c.Notes = append(c.Notes, note)

@@ -5,15 +5,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // proves W-6: killing a job or its leftover processes does not harm the jobs that run in the same slot afterward.
 func TestKilledPlaceIsNotLentAgain(t *testing.T) {
 	everyWay(t, func(t *testing.T, e *Engine) {
 		after := uint64(0)
-		run := func(id, script string) entropy.Completion {
+		run := func(id, script string) jobs.Completion {
 			t.Helper()
 			begin(t, e, sh(id, script))
 			x := nextExit(t, e, after)

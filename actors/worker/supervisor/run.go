@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -133,7 +134,7 @@ func (r *run) Kill() {
 func (r *run) main() {
 	growStack()
 	began := time.Now()
-	x := spool.Exit{Completion: entropy.Completion{JobID: r.item.Assignment.JobID, AssignmentID: r.item.Assignment.AssignmentID,
+	x := spool.Exit{Completion: jobs.Completion{JobID: r.item.Assignment.JobID, AssignmentID: r.item.Assignment.AssignmentID,
 		StartedAt: began.UTC()}}
 	err := r.execute(&x)
 	if errors.Is(err, errClosing) {
@@ -161,8 +162,8 @@ func (r *run) main() {
 }
 
 // resumable reports whether another attempt may follow, which makes the run's last checkpoint worth uploading.
-func resumable(c *entropy.Completion) bool {
-	return c.Outcome != entropy.OutcomeSucceeded && c.Reason != entropy.ReasonCancel && c.Reason != entropy.ReasonSuperseded
+func resumable(c *jobs.Completion) bool {
+	return c.Outcome != jobs.OutcomeSucceeded && c.Reason != entropy.ReasonCancel && c.Reason != entropy.ReasonSuperseded
 }
 
 // ownFault marks a failure of the worker rather than of the job. It hides the wrapped error, so that ENOENT for one of
@@ -177,15 +178,15 @@ func workerFault(err error) error {
 }
 
 // broken fills in the completion of a run that failed with err, usually before it had a process.
-func (r *run) broken(c *entropy.Completion, err error) {
+func (r *run) broken(c *jobs.Completion, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonWorkerError, cut(err.Error())
+	c.Outcome, c.Reason, c.Message = jobs.OutcomeFailed, entropy.ReasonWorkerError, cut(err.Error())
 	code := 0
 	switch {
 	case errors.Is(err, errLauncherDied):
-		if c.Outcome, c.Reason = entropy.OutcomeStopped, entropy.ReasonContract; r.starter.launcher.blames(r.item.Assignment.JobID) {
-			c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonExit, killedParent
+		if c.Outcome, c.Reason = jobs.OutcomeStopped, entropy.ReasonContract; r.starter.launcher.blames(r.item.Assignment.JobID) {
+			c.Outcome, c.Reason, c.Message = jobs.OutcomeFailed, entropy.ReasonExit, killedParent
 		}
 		return
 	case r.item.Stopped != "":
@@ -204,7 +205,7 @@ func (r *run) broken(c *entropy.Completion, err error) {
 		}
 		return
 	case isShortage(err): // not the job's fault, so it is rerun without counting a failure
-		c.Outcome, c.Reason, c.Message = entropy.OutcomeStopped, entropy.ReasonContract, cut("its worker was out of a resource: "+err.Error())
+		c.Outcome, c.Reason, c.Message = jobs.OutcomeStopped, entropy.ReasonContract, cut("its worker was out of a resource: "+err.Error())
 		return
 	case errors.Is(err, syscall.ENOENT), entropy.ErrorCode(err) == entropy.CodeInvalid:
 		code = 127 // as a shell reports it
@@ -217,11 +218,11 @@ func (r *run) broken(c *entropy.Completion, err error) {
 }
 
 // stopped returns the outcome of a run that was stopped for the given reason.
-func stopped(reason entropy.Reason) entropy.Outcome {
+func stopped(reason entropy.Reason) jobs.Outcome {
 	if reason == entropy.ReasonTimeout {
-		return entropy.OutcomeFailed
+		return jobs.OutcomeFailed
 	}
-	return entropy.OutcomeStopped
+	return jobs.OutcomeStopped
 }
 
 // execute runs the command to completion. It returns an error if the command could not be started.
@@ -302,7 +303,7 @@ func (r *run) listResults(x *spool.Exit, prepared time.Time) {
 }
 
 // runProgram starts the run's program, and waits until its processes are gone.
-func (r *run) runProgram(c *entropy.Completion, b *slot) error {
+func (r *run) runProgram(c *jobs.Completion, b *slot) error {
 	if r.item.Assignment.Spec.Image != "" {
 		r.clock.setInSetup(true)
 	}
@@ -436,7 +437,7 @@ func (r *run) program(n *environment) (program, error) {
 }
 
 // wait blocks until the whole process tree is gone and records the outcome in c.
-func (r *run) wait(c *entropy.Completion) error {
+func (r *run) wait(c *jobs.Completion) error {
 	if r.tethered {
 		defer jobdir.Tether(r.tree.leader, c)()
 	}
@@ -488,27 +489,27 @@ func (r *run) wait(c *entropy.Completion) error {
 }
 
 // describe fills in a completion from the leader's wait status and resource usage.
-func describe(c *entropy.Completion, status unix.WaitStatus, usage unix.Rusage, err error) {
+func describe(c *jobs.Completion, status unix.WaitStatus, usage unix.Rusage, err error) {
 	if err != nil {
-		c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonWorkerError, cut("the exit status of the process is unknown: "+err.Error())
+		c.Outcome, c.Reason, c.Message = jobs.OutcomeFailed, entropy.ReasonWorkerError, cut("the exit status of the process is unknown: "+err.Error())
 		return
 	}
-	c.Usage = &entropy.Usage{MaxRSS: maxMemory(&usage)}
+	c.Usage = &jobs.Usage{MaxRSS: maxMemory(&usage)}
 	switch {
 	case status.Signaled():
 		c.Signal = unix.SignalName(status.Signal())
 		if c.Signal == "" {
 			c.Signal = fmt.Sprintf("SIG%d", int(status.Signal()))
 		}
-		c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonExit, "killed by "+c.Signal
+		c.Outcome, c.Reason, c.Message = jobs.OutcomeFailed, entropy.ReasonExit, "killed by "+c.Signal
 	case status.ExitStatus() != 0:
 		code := status.ExitStatus()
 		c.ExitCode = &code
-		c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonExit, fmt.Sprintf("exited with code %d", code)
+		c.Outcome, c.Reason, c.Message = jobs.OutcomeFailed, entropy.ReasonExit, fmt.Sprintf("exited with code %d", code)
 	default:
 		code := 0
-		c.Outcome, c.ExitCode = entropy.OutcomeSucceeded, &code
+		c.Outcome, c.ExitCode = jobs.OutcomeSucceeded, &code
 	}
 }
 
-func cut(s string) string { return human.Ellipsis(s, entropy.MaxMessage) }
+func cut(s string) string { return human.Ellipsis(s, jobs.MaxMessage) }

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -90,7 +91,7 @@ func TestOwnAccount(t *testing.T) {
 			ls %s && echo LISTED; exit 0`,
 			secret, e.containers.state, other.Path(), other.Path(), os.Getpid(), filepath.Dir(other.Path())))))
 		said := strings.Split(output(t, e, "a"), "\n")
-		if x.Completion.Outcome != entropy.OutcomeSucceeded || len(said) != 6 {
+		if x.Completion.Outcome != jobs.OutcomeSucceeded || len(said) != 6 {
 			t.Fatalf("%+v\n%s", x.Completion, strings.Join(said, "\n"))
 		}
 		uid, err := strconv.Atoi(said[0])
@@ -169,13 +170,13 @@ func TestArtifactsOfOthers(t *testing.T) {
 		there := own(sh("b", `true`)) // the same holds for a job that runs in an existing directory of the host
 		there.Assignment.Spec.Cwd, there.Assignment.Spec.Artifacts = shared, []string{"private", "closed/key"}
 		begin(t, e, there)
-		if c := nextExit(t, e, x.Completion.CompletionSeq).Completion; c.Outcome != entropy.OutcomeFailed || len(c.Artifacts) > 0 {
+		if c := nextExit(t, e, x.Completion.CompletionSeq).Completion; c.Outcome != jobs.OutcomeFailed || len(c.Artifacts) > 0 {
 			t.Errorf("another's files in --cwd: %+v", c)
 		}
 		there = own(sh("c", `true`))
 		there.Assignment.Spec.Cwd = closed
 		begin(t, e, there)
-		if c := nextExit(t, e, x.Completion.CompletionSeq+1).Completion; c.Outcome != entropy.OutcomeFailed || !strings.Contains(c.Message, "permission denied") {
+		if c := nextExit(t, e, x.Completion.CompletionSeq+1).Completion; c.Outcome != jobs.OutcomeFailed || !strings.Contains(c.Message, "permission denied") {
 			t.Errorf("a closed --cwd: %+v", c)
 		}
 	})
@@ -188,7 +189,7 @@ func TestOwnAccountEndsWhole(t *testing.T) {
 		begin(t, e, own(sh("a", `i=0; while [ $i -lt 50 ]; do setsid env -i sh -c '(sleep 600 &) & sleep 600' & i=$((i+1)); done; id -u; sleep 0.2`)))
 		x := nextExit(t, e, 0)
 		uid, err := strconv.Atoi(strings.TrimSpace(output(t, e, "a")))
-		if err != nil || x.Completion.Outcome != entropy.OutcomeSucceeded {
+		if err != nil || x.Completion.Outcome != jobs.OutcomeSucceeded {
 			t.Fatalf("%+v: %v", x.Completion, err)
 		}
 		for _, pid := range system.Processes() {

@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/container/containertest"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
@@ -77,8 +78,8 @@ func TestContainedKillThroughRuntime(t *testing.T) {
 	ready := t.TempDir() + "/pid"
 	begin(t, e, faked(rt, "a", "trap '' TERM; echo $$ > "+ready+"; while :; do sleep 0.1; done"))
 	pid := awaitFile(t, ready)
-	e.Stop([]entropy.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
-	if c := nextExit(t, e, 0).Completion; c.Outcome != entropy.OutcomeStopped || c.Reason != entropy.ReasonCancel {
+	e.Stop([]jobs.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
+	if c := nextExit(t, e, 0).Completion; c.Outcome != jobs.OutcomeStopped || c.Reason != entropy.ReasonCancel {
 		t.Errorf("completion %+v", c)
 	}
 	awaitDead(t, pid)
@@ -103,7 +104,7 @@ func TestContainedRuntimeFails(t *testing.T) {
 			rt.Set(t, c.failure, c.message) // the fake docker prints this message
 			begin(t, e, faked(rt, "a", "echo never"))
 			got := nextExit(t, e, 0).Completion
-			if got.Outcome != entropy.OutcomeFailed || got.Reason != c.reason || got.Permanent != c.permanent || !strings.Contains(got.Message, c.message) {
+			if got.Outcome != jobs.OutcomeFailed || got.Reason != c.reason || got.Permanent != c.permanent || !strings.Contains(got.Message, c.message) {
 				t.Errorf("completion %+v", got)
 			}
 		})
@@ -119,8 +120,8 @@ func TestContainedHangsBeforeItBegins(t *testing.T) {
 	began := t.TempDir() + "/began"
 	begin(t, e, faked(rt, "a", "echo > "+began))
 	rt.Asked(t, "run")
-	e.Stop([]entropy.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
-	if c := nextExit(t, e, 0).Completion; c.Outcome != entropy.OutcomeStopped || c.Reason != entropy.ReasonCancel {
+	e.Stop([]jobs.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
+	if c := nextExit(t, e, 0).Completion; c.Outcome != jobs.OutcomeStopped || c.Reason != entropy.ReasonCancel {
 		t.Errorf("completion %+v", c)
 	}
 	if _, err := os.Stat(began); err == nil {
@@ -182,7 +183,7 @@ func awaitDead(t *testing.T, pid string) {
 func lost(t *testing.T, state string) {
 	t.Helper()
 	e := testEngine(t, state)
-	if c := nextExit(t, e, 0).Completion; c.AssignmentID != "a" || c.Outcome != entropy.OutcomeFailed || c.Reason != entropy.ReasonWorkerError {
+	if c := nextExit(t, e, 0).Completion; c.AssignmentID != "a" || c.Outcome != jobs.OutcomeFailed || c.Reason != entropy.ReasonWorkerError {
 		t.Errorf("completion %+v", c)
 	}
 }
@@ -254,7 +255,7 @@ func TestKeeperEnds(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), await.Within(20*time.Second))
 	defer cancel()
 	list, err := s.client.Exits(ctx, 0, 1)
-	if err != nil || list[0].Completion.Outcome != entropy.OutcomeSucceeded {
+	if err != nil || list[0].Completion.Outcome != jobs.OutcomeSucceeded {
 		t.Fatal(err, list)
 	}
 	keeper := strconv.Itoa(s.keeper(t))

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/meter"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // measured is a running program: a job's command, or its setup. It implements [meter.Job], and never changes.
@@ -42,7 +43,7 @@ func (m *measured) Report() string {
 }
 
 // begin registers a program that has just started.
-func (m *measured) begin(e *Engine, a *entropy.Assignment) {
+func (m *measured) begin(e *Engine, a *jobs.Assignment) {
 	m.meter.Attach(m, a.GPUs, m.tree.began)
 	e.programs.Store(m.tree.id, m)
 }
@@ -66,7 +67,7 @@ func (e *Engine) addSample(h *entropy.Held) {
 		m, now := v.(*measured), time.Now()
 		text := m.Report()
 		m.meter.SeeReport(text, now)
-		h.Progress, h.Sample = entropy.ParseProgress(text), m.meter.Sample(now)
+		h.Progress, h.Sample = jobs.ParseProgress(text), m.meter.Sample(now)
 	}
 }
 
@@ -140,11 +141,11 @@ func (e *Engine) meterOfOrphan(pid int) *meter.Meter {
 
 // SeeGPUs adds the readings from one query of the host's GPUs, keyed by UUID, to the samples of the running jobs. An
 // older supervisor returns an error.
-func (c *Client) SeeGPUs(ctx context.Context, readings map[string]entropy.GPUSample) error {
+func (c *Client) SeeGPUs(ctx context.Context, readings map[string]jobs.GPUSample) error {
 	return c.call(ctx, opGPUs, readings, nil)
 }
 
-func (e *Engine) seeGPUs(readings map[string]entropy.GPUSample) (any, error) {
+func (e *Engine) seeGPUs(readings map[string]jobs.GPUSample) (any, error) {
 	for _, v := range e.programs.Range {
 		v.(*measured).meter.SeeGPUs(readings, time.Now())
 	}

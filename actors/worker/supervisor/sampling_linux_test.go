@@ -16,12 +16,13 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // awaitRest returns a sample that shows the assignment "a" as idle, and that was taken entirely after the call.
-func awaitRest(t *testing.T, e *Engine) *entropy.Sample {
+func awaitRest(t *testing.T, e *Engine) *jobs.Sample {
 	t.Helper()
 	h, seen := entropy.Held{AssignmentID: "a"}, map[entropy.Duration]bool{}
 	await.Until(t, "the job is quiet", func() bool {
@@ -101,7 +102,7 @@ func TestSamplesAgreeWithTheKernel(t *testing.T) {
 	}
 	s := awaitRest(t, e)
 	near("memory", float64(*s.Memory), memory)
-	e.Stop([]entropy.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
+	e.Stop([]jobs.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
 	u := nextExit(t, e, 0).Completion.Usage
 	// The times that the processes recorded omit the cost of exiting. RUSAGE_CHILDREN includes it, but omits the child that was never waited for.
 	final, running := cpuSeconds(unix.RUSAGE_CHILDREN)-before+0.4, s.CPUTime.D().Seconds()
@@ -126,7 +127,7 @@ func TestAContainerIsSampledWithoutItsClient(t *testing.T) {
 		if _, inside := tree.processes(); e.sampler.Owner(inside) == nil || e.sampler.Owner(tree.leader) != nil {
 			t.Error("the wrong processes are sampled")
 		}
-		e.Stop([]entropy.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
+		e.Stop([]jobs.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
 		if u := nextExit(t, e, 0).Completion.Usage; u.Sampled == nil || u.Sampled.Memory == nil {
 			t.Errorf("usage: %+v", u)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/exported"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/meter"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 )
 
@@ -36,7 +37,7 @@ type build struct {
 	done chan struct{}    // closed when the build ends
 	// failure is set before done is closed, if the script exited with an error. It stays nil if the building job was
 	// stopped or hit its own limits.
-	failure *entropy.Completion
+	failure *jobs.Completion
 }
 
 // begin returns the environment's current build. If there was none, the caller becomes the builder and must call end;
@@ -103,8 +104,8 @@ type setup struct {
 	meter    *meter.Meter
 	console  *console // nil unless the job is interactive
 
-	phase     atomic.Pointer[entropy.Phase] // nil unless the command is waiting for a setup to finish
-	proceed   chan struct{}                 // signals that all members have finished their setup
+	phase     atomic.Pointer[jobs.Phase] // nil unless the command is waiting for a setup to finish
+	proceed   chan struct{}              // signals that all members have finished their setup
 	took      time.Duration
 	activated map[string]string // the variables set by activating the environment
 }
@@ -113,12 +114,12 @@ type setup struct {
 var errSetupFailed = errors.New("the setup failed")
 
 // ensureBuilt builds the run's environment unless it exists, or waits for the run that is building it.
-func (s *setup) ensureBuilt(c *entropy.Completion, log *workspace.Log) error {
+func (s *setup) ensureBuilt(c *jobs.Completion, log *workspace.Log) error {
 	if s.place.plan.Setup == nil {
 		return nil
 	}
 	if why := s.place.plan.Setup.Problem; why != "" {
-		c.Outcome, c.Reason, c.ExitCode, c.Message, c.Permanent = entropy.OutcomeFailed, entropy.ReasonExit, new(1), cut(why), true
+		c.Outcome, c.Reason, c.ExitCode, c.Message, c.Permanent = jobs.OutcomeFailed, entropy.ReasonExit, new(1), cut(why), true
 		s.console.notef(log, "%s", c.Message)
 		return errSetupFailed
 	}
@@ -134,7 +135,7 @@ func (s *setup) ensureBuilt(c *entropy.Completion, log *workspace.Log) error {
 				return nil
 			}
 			err := s.build(c, log)
-			if errors.Is(err, errSetupFailed) && c.Outcome == entropy.OutcomeFailed && c.Reason == entropy.ReasonExit && c.ExitCode != nil {
+			if errors.Is(err, errSetupFailed) && c.Outcome == jobs.OutcomeFailed && c.Reason == entropy.ReasonExit && c.ExitCode != nil {
 				turn.failure = new(*c)
 			}
 			return err
@@ -158,7 +159,7 @@ func (s *setup) ensureBuilt(c *entropy.Completion, log *workspace.Log) error {
 }
 
 // build builds the environment. If that fails, nothing of it is left.
-func (s *setup) build(c *entropy.Completion, log *workspace.Log) (err error) {
+func (s *setup) build(c *jobs.Completion, log *workspace.Log) (err error) {
 	env, as, began := s.place.plan.Setup.Environment, &s.item.As, time.Now()
 	defer func() {
 		if err != nil {
@@ -180,7 +181,7 @@ func (s *setup) build(c *entropy.Completion, log *workspace.Log) (err error) {
 		}
 		return err
 	}
-	if result.Outcome != entropy.OutcomeSucceeded {
+	if result.Outcome != jobs.OutcomeSucceeded {
 		*c = result
 		c.Message = cut("its setup did not finish: " + result.Message + "; the job's standard error has the setup's output")
 		if c.Reason == entropy.ReasonExit && !s.place.plan.Setup.Packages {
@@ -209,7 +210,7 @@ func (s *setup) build(c *entropy.Completion, log *workspace.Log) (err error) {
 
 // runScript runs a script as a run of its own, with the job's account, limits and variables.
 // All its output goes to the job's standard error.
-func (s *setup) runScript(c *entropy.Completion, log *workspace.Log, script, cwd string) error {
+func (s *setup) runScript(c *jobs.Completion, log *workspace.Log, script, cwd string) error {
 	child := newRun(s.e, s.item, s.place.dir, s.meter)
 	child.place.temp, child.place.plan, child.clock.job = s.place.setupTemp, s.place.plan, s.clock
 	spec := &child.item.Assignment.Spec

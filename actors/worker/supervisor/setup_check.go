@@ -5,13 +5,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/installed"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 )
 
 // checkEnvironment notes the software of a job in a copy, if that differs from the submitter's. It costs a few directory listings.
-func (d *directory) checkEnvironment(c *entropy.Completion) {
+func (d *directory) checkEnvironment(c *jobs.Completion) {
 	spec := &d.item.Assignment.Spec
 	if !hereInCopy(spec) || spec.Env[installed.PythonVariable]+spec.Env[installed.PackagesVariable] == "" {
 		return

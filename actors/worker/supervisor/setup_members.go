@@ -7,12 +7,13 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // run runs the job's setup. For a member of a multi-node job, it then waits until the other members have
 // finished theirs. Otherwise this member's program could start early and time out while waiting for them.
-func (s *setup) run(c *entropy.Completion, log *workspace.Log) (err error) {
+func (s *setup) run(c *jobs.Completion, log *workspace.Log) (err error) {
 	if s.place.plan.Setup == nil {
 		return nil
 	}
@@ -30,7 +31,7 @@ func (s *setup) run(c *entropy.Completion, log *workspace.Log) (err error) {
 	if err := s.activate(c, log); err != nil || !s.item.AwaitMembers {
 		return err
 	}
-	s.phase.Store(new(entropy.PhaseReady))
+	s.phase.Store(new(jobs.PhaseReady))
 	select {
 	case <-s.proceed:
 		return nil
@@ -42,7 +43,7 @@ func (s *setup) run(c *entropy.Completion, log *workspace.Log) (err error) {
 }
 
 // setupPhase returns the phase of a run whose command waits for a setup, or "".
-func (e *Engine) setupPhase(id entropy.AssignmentID) entropy.Phase {
+func (e *Engine) setupPhase(id entropy.AssignmentID) jobs.Phase {
 	if r, ok := e.runs.Load(id); ok {
 		if phase := r.(*run).setup.phase.Load(); phase != nil {
 			return *phase
@@ -51,7 +52,7 @@ func (e *Engine) setupPhase(id entropy.AssignmentID) entropy.Phase {
 	return ""
 }
 
-// Proceed starts the commands of members that are in [entropy.PhaseReady].
+// Proceed starts the commands of members that are in [jobs.PhaseReady].
 func (c *Client) Proceed(ctx context.Context, ids []entropy.AssignmentID) error {
 	return c.call(ctx, opProceed, ids, nil)
 }

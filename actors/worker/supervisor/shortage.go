@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -54,7 +55,7 @@ func (e *Engine) collectShortage(job entropy.JobID) func(error) {
 // shortage delays the start of a run while its host is out of a resource.
 type shortage struct {
 	e          *Engine
-	assignment *entropy.Assignment
+	assignment *jobs.Assignment
 	clock      *runClock
 	halted     <-chan struct{}
 

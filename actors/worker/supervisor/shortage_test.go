@@ -6,6 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // A job's start is retried while the host is short of a resource, such as disk space. After shortageWait, the job goes
@@ -25,8 +26,8 @@ func TestStartWaitsForResources(t *testing.T) {
 			}
 			continue
 		}
-		var c entropy.Completion
-		if r.broken(&c, err); c.Outcome != entropy.OutcomeStopped || c.Reason != entropy.ReasonContract {
+		var c jobs.Completion
+		if r.broken(&c, err); c.Outcome != jobs.OutcomeStopped || c.Reason != entropy.ReasonContract {
 			t.Errorf("%+v", c)
 		}
 	}

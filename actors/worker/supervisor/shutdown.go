@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/shutdown"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -30,9 +31,9 @@ const (
 // Init may send SIGTERM to the job before the supervisor, so the function waits briefly to see whether the supervisor
 // gets one too; see package shutdown. Even before that, init stops services that a job may need, so any failure during
 // a shutdown is not counted as the job's fault.
-func (e *Engine) shutdownReason(c *entropy.Completion, ran time.Duration, mayRerun bool) entropy.Reason {
+func (e *Engine) shutdownReason(c *jobs.Completion, ran time.Duration, mayRerun bool) entropy.Reason {
 	grace := shutdown.Grace(ran, c.Signal == "SIGTERM" || c.ExitCode != nil && *c.ExitCode == 128+int(unix.SIGTERM))
-	interrupted := c.Outcome == entropy.OutcomeFailed && e.hostIsStopping()
+	interrupted := c.Outcome == jobs.OutcomeFailed && e.hostIsStopping()
 	if interrupted {
 		grace = evacuationDelay
 	}

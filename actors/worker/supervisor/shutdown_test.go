@@ -7,21 +7,22 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 )
 
 func TestAResultWaitsForTheShutdownSignal(t *testing.T) {
 	for name, c := range map[string]struct {
-		end       entropy.Completion
+		end       jobs.Completion
 		ran, term time.Duration
 		want      bool
 	}{
-		"killed":            {entropy.Completion{Signal: "SIGTERM"}, 0, 900 * time.Millisecond, true},
-		"its child killed":  {entropy.Completion{ExitCode: new(143)}, 0, 900 * time.Millisecond, true},
-		"trapped":           {entropy.Completion{ExitCode: new(0)}, time.Hour, 100 * time.Millisecond, true},
-		"short":             {entropy.Completion{ExitCode: new(0)}, 500 * time.Millisecond, time.Millisecond, false},
-		"finished before":   {entropy.Completion{ExitCode: new(0)}, time.Hour, 2 * time.Second, false},
-		"killed by another": {entropy.Completion{Signal: "SIGTERM"}, time.Hour, 2 * time.Second, false},
+		"killed":            {jobs.Completion{Signal: "SIGTERM"}, 0, 900 * time.Millisecond, true},
+		"its child killed":  {jobs.Completion{ExitCode: new(143)}, 0, 900 * time.Millisecond, true},
+		"trapped":           {jobs.Completion{ExitCode: new(0)}, time.Hour, 100 * time.Millisecond, true},
+		"short":             {jobs.Completion{ExitCode: new(0)}, 500 * time.Millisecond, time.Millisecond, false},
+		"finished before":   {jobs.Completion{ExitCode: new(0)}, time.Hour, 2 * time.Second, false},
+		"killed by another": {jobs.Completion{Signal: "SIGTERM"}, time.Hour, 2 * time.Second, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			e := &Engine{init: initState{at: time.Now()}}
@@ -35,15 +36,15 @@ func TestAResultWaitsForTheShutdownSignal(t *testing.T) {
 
 func TestAFailureAtAShutdownIsHandedBack(t *testing.T) {
 	for name, c := range map[string]struct {
-		outcome                   entropy.Outcome
+		outcome                   jobs.Outcome
 		stopping, asked, mayRerun bool
 		want                      entropy.Reason
 	}{
-		"systemd stops":   {entropy.OutcomeFailed, true, false, true, entropy.ReasonEvacuate},
-		"another init":    {entropy.OutcomeFailed, false, true, true, entropy.ReasonEvacuate},
-		"no shutdown":     {entropy.OutcomeFailed, false, false, true, ""},
-		"no retry":        {entropy.OutcomeFailed, true, true, false, ""},
-		"it has finished": {entropy.OutcomeSucceeded, true, true, true, ""},
+		"systemd stops":   {jobs.OutcomeFailed, true, false, true, entropy.ReasonEvacuate},
+		"another init":    {jobs.OutcomeFailed, false, true, true, entropy.ReasonEvacuate},
+		"no shutdown":     {jobs.OutcomeFailed, false, false, true, ""},
+		"no retry":        {jobs.OutcomeFailed, true, true, false, ""},
+		"it has finished": {jobs.OutcomeSucceeded, true, true, true, ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			e := &Engine{stopping: t.Context(), requests: evacuation.Dir(t.TempDir()), init: initState{at: time.Now(), stopping: c.stopping}}
@@ -52,7 +53,7 @@ func TestAFailureAtAShutdownIsHandedBack(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if got := e.shutdownReason(&entropy.Completion{Outcome: c.outcome}, time.Millisecond, c.mayRerun); got != c.want {
+			if got := e.shutdownReason(&jobs.Completion{Outcome: c.outcome}, time.Millisecond, c.mayRerun); got != c.want {
 				t.Errorf("%s: got %q", name, got)
 			}
 		})

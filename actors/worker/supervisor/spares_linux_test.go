@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
@@ -39,7 +40,7 @@ func (s *series) run(it StartItem) spool.Exit {
 	s.t.Helper()
 	begin(s.t, s.e, it)
 	x := nextExit(s.t, s.e, s.seq)
-	if s.seq, s.last = x.Completion.CompletionSeq, x.ID(); x.Completion.Outcome != entropy.OutcomeSucceeded {
+	if s.seq, s.last = x.Completion.CompletionSeq, x.ID(); x.Completion.Outcome != jobs.OutcomeSucceeded {
 		s.t.Fatalf("%q: %+v", it.Assignment.Spec.Command, x.Completion)
 	}
 	return x

@@ -5,9 +5,9 @@ import (
 	"log/slog"
 	"syscall"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/userdb"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -31,7 +31,7 @@ type program struct {
 // fork starts the process in the slot's cgroup. If the kernel refuses that, it disables cgroups for this and all
 // later runs.
 func (s *starter) fork(p program, attr *syscall.ProcAttr, b *slot, limits bounds) (int, error) {
-	if s.item.Assignment.Spec.Disconnect.Worker == entropy.DisconnectStop {
+	if s.item.Assignment.Spec.Disconnect.Worker == jobs.DisconnectStop {
 		endWithParent(attr) // without the supervisor, nothing would enforce its lease deadline
 	}
 	same := s.item.Same

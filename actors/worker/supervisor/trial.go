@@ -18,6 +18,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Trial reports which limits are enforced on this machine. It is measured by starting a test process like a job, and
@@ -75,7 +76,7 @@ func (e *Engine) Try(ctx context.Context) (t Trial, err error) {
 		}
 		e.slots.put(b)
 	}()
-	s := &starter{e: e, item: &StartItem{Assignment: entropy.Assignment{JobID: "trial", AssignmentID: entropy.AssignmentID(entropy.NewID())},
+	s := &starter{e: e, item: &StartItem{Assignment: jobs.Assignment{JobID: "trial", AssignmentID: entropy.AssignmentID(entropy.NewID())},
 		Limits: Limits{Memory: trialMemory, CPU: entropy.Unit / 2, FileSize: trialFileSize, Tame: true}}}
 	limits, err := s.limit(b, s.item.Limits)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/poolcall"
 )
 
@@ -26,15 +27,15 @@ func (it *StartItem) isWake() bool { return it.Call != nil && it.Assignment.Spec
 
 // wake runs a named actor in an interpreter until it sleeps, and fills in its completion. cold means that the
 // interpreter has just started. It returns an error if the worker was at fault.
-func (w *warmCall) wake(c *entropy.Completion, i *interpreter, cold bool) (reply poolcall.Reply, err error) {
+func (w *warmCall) wake(c *jobs.Completion, i *interpreter, cold bool) (reply poolcall.Reply, err error) {
 	if cold {
 		if err := w.awaitReady(i); err != nil {
 			return reply, w.describeNotReady(c, i, err)
 		}
 	}
 	reply, err = w.exchange(i)
-	if err = w.describe(c, i, &reply, err); c.Outcome == entropy.OutcomeSucceeded { // report a sleep as a process of its own does
-		c.Outcome, c.Reason, c.ExitCode, c.Snooze = entropy.OutcomeFailed, entropy.ReasonExit, new(entropy.ExitSnooze), true
+	if err = w.describe(c, i, &reply, err); c.Outcome == jobs.OutcomeSucceeded { // report a sleep as a process of its own does
+		c.Outcome, c.Reason, c.ExitCode, c.Snooze = jobs.OutcomeFailed, entropy.ReasonExit, new(jobs.ExitSnooze), true
 	}
 	return reply, err
 }
@@ -60,7 +61,7 @@ func (w *warmCall) awaitReady(i *interpreter) error {
 }
 
 // describeNotReady is [warmCall.describe] for an error of [warmCall.awaitReady].
-func (w *warmCall) describeNotReady(c *entropy.Completion, i *interpreter, err error) error {
+func (w *warmCall) describeNotReady(c *jobs.Completion, i *interpreter, err error) error {
 	late := errors.Is(err, os.ErrDeadlineExceeded) && w.stop.stopReason() == ""
 	if late {
 		i.stop(0)
@@ -69,10 +70,10 @@ func (w *warmCall) describeNotReady(c *entropy.Completion, i *interpreter, err e
 		return err
 	}
 	if late {
-		c.Outcome, c.Reason, c.ExitCode, c.Signal = entropy.OutcomeFailed, entropy.ReasonTimeout, nil, ""
+		c.Outcome, c.Reason, c.ExitCode, c.Signal = jobs.OutcomeFailed, entropy.ReasonTimeout, nil, ""
 		c.Message = fmt.Sprintf("its start took more than %s, which is %d times its run timeout", entropy.Duration(w.startLimit()), startFactor)
 	}
-	if c.Outcome != entropy.OutcomeFailed || c.Snooze {
+	if c.Outcome != jobs.OutcomeFailed || c.Snooze {
 		return nil
 	}
 	why := notReady

@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
@@ -33,7 +34,7 @@ func TestAProgramThatNeverBecomesReadyFails(t *testing.T) {
 	} {
 		e := testEngine(t, t.TempDir())
 		end := run1(t, e, shellWake(t, e, "a", c.script, c.timeout)).Completion
-		if end.Outcome != entropy.OutcomeFailed || end.Snooze || !strings.HasSuffix(end.Message, c.want) {
+		if end.Outcome != jobs.OutcomeFailed || end.Snooze || !strings.HasSuffix(end.Message, c.want) {
 			t.Errorf("%s: %+v", c.script, end)
 		}
 	}
@@ -75,7 +76,7 @@ func TestASupervisorKeepsNothingOfSleepingActors(t *testing.T) {
 		if seq = x.Completion.CompletionSeq; !x.Completion.Snooze {
 			t.Fatalf("%+v", x.Completion)
 		}
-		if err := e.Decide([]spool.Decision{{AssignmentID: x.ID(), Verdict: entropy.VerdictAccepted}}); err != nil {
+		if err := e.Decide([]spool.Decision{{AssignmentID: x.ID(), Verdict: jobs.VerdictAccepted}}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // site holds the directories of a run under test.
@@ -195,22 +196,22 @@ func TestGather(t *testing.T) {
 	s := newSite(t)
 	s.write(s.work, "report.txt")
 	for _, c := range []struct {
-		outcome entropy.Outcome
+		outcome jobs.Outcome
 		reason  entropy.Reason
 		on      string
 		glob    string
 		files   int
 		becomes entropy.Reason
 	}{
-		{entropy.OutcomeSucceeded, "", "", "report.txt", 1, ""},
-		{entropy.OutcomeFailed, entropy.ReasonExit, "", "report.txt", 1, entropy.ReasonExit},
-		{entropy.OutcomeFailed, entropy.ReasonTimeout, "", "none", 0, entropy.ReasonTimeout},
-		{entropy.OutcomeFailed, entropy.ReasonExit, entropy.ArtifactsOnSuccess, "report.txt", 0, entropy.ReasonExit},
-		{entropy.OutcomeStopped, entropy.ReasonCancel, "", "report.txt", 1, entropy.ReasonCancel},
-		{entropy.OutcomeStopped, entropy.ReasonPreempt, "", "report.txt", 0, entropy.ReasonPreempt},
-		{entropy.OutcomeSucceeded, "", "", "{report.txt,none}", 1, entropy.ReasonArtifact},
+		{jobs.OutcomeSucceeded, "", "", "report.txt", 1, ""},
+		{jobs.OutcomeFailed, entropy.ReasonExit, "", "report.txt", 1, entropy.ReasonExit},
+		{jobs.OutcomeFailed, entropy.ReasonTimeout, "", "none", 0, entropy.ReasonTimeout},
+		{jobs.OutcomeFailed, entropy.ReasonExit, jobs.ArtifactsOnSuccess, "report.txt", 0, entropy.ReasonExit},
+		{jobs.OutcomeStopped, entropy.ReasonCancel, "", "report.txt", 1, entropy.ReasonCancel},
+		{jobs.OutcomeStopped, entropy.ReasonPreempt, "", "report.txt", 0, entropy.ReasonPreempt},
+		{jobs.OutcomeSucceeded, "", "", "{report.txt,none}", 1, entropy.ReasonArtifact},
 	} {
-		x := spool.Exit{Completion: entropy.Completion{Outcome: c.outcome, Reason: c.reason}}
+		x := spool.Exit{Completion: jobs.Completion{Outcome: c.outcome, Reason: c.reason}}
 		spec := entropy.JobSpec{Artifacts: []string{c.glob}, ArtifactsOn: c.on}
 		if err := Gather(context.Background(), &x, &spec, Wanted{Workdir: s.work}); err != nil {
 			t.Fatal(err)

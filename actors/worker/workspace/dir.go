@@ -102,7 +102,7 @@ func (r *Root) Remove(id entropy.AssignmentID) error {
 func (d Dir) NoArtifacts() bool { return pristine.Empty(d.Artifacts()) }
 
 // Dir returns the workspace of an assignment. The id must be valid, see
-// [entropy.ValidateID]: it becomes a file name.
+// [core.ValidateID]: it becomes a file name.
 func (r *Root) Dir(id entropy.AssignmentID) Dir {
 	if r.before != "" {
 		if old := filepath.Join(r.before, string(id)); unix.Access(old, unix.F_OK) == nil {

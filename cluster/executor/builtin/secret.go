@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/settings/vaultref"
 )
 
@@ -26,7 +26,7 @@ func (s Secret) Validate() error {
 	switch {
 	case kind == "env" && name != "" && !strings.ContainsAny(name, "=\x00"):
 		return nil
-	case kind == "vault" && entropy.ValidateID("secret", vaultref.Name(string(s))) == nil:
+	case kind == "vault" && core.ValidateID("secret", vaultref.Name(string(s))) == nil:
 		return nil
 	case kind == "file" && filepath.IsAbs(name):
 		return nil

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // Conformance tests an executor program, written in any language, against the checklist in
@@ -115,8 +116,8 @@ func (s *suite) end() {
 	}
 }
 
-func (s *suite) order(command, args string) entropy.ActionOrder {
-	return entropy.ActionOrder{Command: command, Args: []byte(args), HeartbeatMS: 300}
+func (s *suite) order(command, args string) actions.ActionOrder {
+	return actions.ActionOrder{Command: command, Args: []byte(args), HeartbeatMS: 300}
 }
 
 func testCommands(t *testing.T, s *suite) {
@@ -161,13 +162,13 @@ func testEnds(t *testing.T, s *suite) {
 	id := s.Issue(s.order("count", `{"to":10000}`), 3)
 	s.alive(id)
 	s.Cancel(id)
-	if a := s.Done(id); a.State != entropy.ActionCanceled {
+	if a := s.Done(id); a.State != actions.ActionCanceled {
 		t.Errorf("canceled: %s", a.State)
 	}
 	id = s.Issue(s.order("count", `{"to":10000}`), 3)
 	s.alive(id)
 	s.CancelQuietly(id) // the reply to the next heartbeat carries the cancellation
-	if a := s.Done(id); a.State != entropy.ActionCanceled {
+	if a := s.Done(id); a.State != actions.ActionCanceled {
 		t.Errorf("canceled by a heartbeat: %s", a.State)
 	}
 	id = s.Issue(s.order("count", `{"to":10000}`), 3)
@@ -187,11 +188,11 @@ func testEnds(t *testing.T, s *suite) {
 func testLostVerdicts(t *testing.T, s *suite) {
 	var mu sync.Mutex
 	told := map[string]int{}
-	s.begin(Config{Verdict: func(ev *entropy.Event, _ entropy.ActionVerdict) []time.Duration {
+	s.begin(Config{Verdict: func(ev *entropy.Event, _ actions.ActionVerdict) []time.Duration {
 		mu.Lock()
 		defer mu.Unlock()
 		told[ev.ID]++
-		if told[ev.ID] < 3 && ev.Type != entropy.ActionProgressType {
+		if told[ev.ID] < 3 && ev.Type != actions.ActionProgressType {
 			return nil
 		}
 		return []time.Duration{0, 0, 10 * time.Millisecond}
@@ -210,8 +211,8 @@ func testKillBeforeVerdict(t *testing.T, s *suite) {
 	var deaf atomic.Bool
 	deaf.Store(true)
 	// Use a short AckWait, because the server may deliver the order to the killed process.
-	s.begin(Config{AckWait: time.Second, Verdict: func(ev *entropy.Event, _ entropy.ActionVerdict) []time.Duration {
-		if ev.Type == entropy.ActionSucceededType {
+	s.begin(Config{AckWait: time.Second, Verdict: func(ev *entropy.Event, _ actions.ActionVerdict) []time.Duration {
+		if ev.Type == actions.ActionSucceededType {
 			select {
 			case reported <- ev.ID:
 			default:

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 )
 
 // Config lists the executors and the faults to inject.
@@ -22,7 +23,7 @@ type Config struct {
 	// Verdict is called with each report and its verdict (the control plane's reply). It returns one delay for each
 	// copy of the verdict to send; an empty result drops the verdict. It may be called concurrently. The default sends
 	// one copy immediately.
-	Verdict func(report *entropy.Event, v entropy.ActionVerdict) []time.Duration
+	Verdict func(report *entropy.Event, v actions.ActionVerdict) []time.Duration
 	// StartWithin is how long an accepted attempt may take to start before another is issued; 0 means no limit.
 	StartWithin time.Duration
 	// AckWait is the acknowledgment timeout of the order consumers; 0 means 30 s.
@@ -45,24 +46,24 @@ type Control struct {
 // Action is the state of an action in the fake control plane.
 type Action struct {
 	ID       entropy.ActionID
-	State    entropy.ActionState
+	State    actions.ActionState
 	Attempts []*Attempt
-	Last     entropy.ActionReport // the last accepted result
+	Last     actions.ActionReport // the last accepted result
 	Cancel   bool                 // cancellation was requested
 	Ends     int                  // number of reports that ended the action
 
 	max int
-	req entropy.ActionOrder
+	req actions.ActionOrder
 }
 
 // Attempt is one attempt of an action.
 type Attempt struct {
-	ID       entropy.AttemptID
+	ID       actions.AttemptID
 	Executor string   // the executor that accepted it
 	Story    []string // reported event types in arrival order, without duplicates or progress
-	Progress []entropy.ActionReport
+	Progress []actions.ActionReport
 
-	seen    map[string]entropy.ActionVerdict // the verdict that each report received, for answering duplicates
+	seen    map[string]actions.ActionVerdict // the verdict that each report received, for answering duplicates
 	issued  time.Time
 	started bool
 }
@@ -92,7 +93,7 @@ func Start(tb testing.TB, conf Config) *Control {
 }
 
 // Issue creates an action from order, and allows it up to max attempts. A missing ID and time limits get defaults.
-func (c *Control) Issue(order entropy.ActionOrder, max int) entropy.ActionID {
+func (c *Control) Issue(order actions.ActionOrder, max int) entropy.ActionID {
 	c.tb.Helper()
 	if order.ActionID == "" {
 		order.ActionID = entropy.ActionID(entropy.NewID())
@@ -100,7 +101,7 @@ func (c *Control) Issue(order entropy.ActionOrder, max int) entropy.ActionID {
 	order.RemainingMS = cmp.Or(order.RemainingMS, 60_000)
 	order.TimeoutMS = cmp.Or(order.TimeoutMS, 60_000)
 	c.mu.Lock()
-	a := &Action{ID: order.ActionID, State: entropy.ActionRequested, max: max, req: order}
+	a := &Action{ID: order.ActionID, State: actions.ActionRequested, max: max, req: order}
 	c.actions[a.ID] = a
 	msg := c.next(a)
 	c.mu.Unlock()
@@ -115,7 +116,7 @@ type outgoing struct {
 
 // next creates a new attempt and returns its order.
 func (c *Control) next(a *Action) outgoing {
-	t := &Attempt{ID: entropy.AttemptID(entropy.NewID()), seen: map[string]entropy.ActionVerdict{}, issued: time.Now()}
+	t := &Attempt{ID: actions.AttemptID(entropy.NewID()), seen: map[string]actions.ActionVerdict{}, issued: time.Now()}
 	a.Attempts = append(a.Attempts, t)
 	o := a.req
 	o.AttemptID, o.Attempt = t.ID, len(a.Attempts)
@@ -161,7 +162,7 @@ func (c *Control) Cancel(id entropy.ActionID) {
 	a := c.actions[id]
 	a.Cancel = true
 	t := a.Attempts[len(a.Attempts)-1]
-	v := entropy.ActionVerdict{ActionID: id, AttemptID: t.ID, Verdict: entropy.ReportAccepted, Cancel: true}
+	v := actions.ActionVerdict{ActionID: id, AttemptID: t.ID, Verdict: actions.ReportAccepted, Cancel: true}
 	c.mu.Unlock()
 	if t.Executor != "" {
 		c.nc.Publish("actions.verdict."+t.Executor, mustJSON(v))
@@ -187,7 +188,7 @@ func (c *Control) Supersede(id entropy.ActionID) {
 func (c *Control) report(msg jetstream.Msg) {
 	defer msg.Ack()
 	var ev entropy.Event
-	var rep entropy.ActionReport
+	var rep actions.ActionReport
 	if err := json.Unmarshal(msg.Data(), &ev); err != nil {
 		c.tb.Errorf("a report is not an envelope: %v", err)
 		return
@@ -199,7 +200,7 @@ func (c *Control) report(msg jetstream.Msg) {
 	if msg.Subject() != "actions.progress."+rep.Executor && msg.Subject() != "actions.result."+rep.Executor {
 		c.tb.Errorf("a report of %q came on %s", rep.Executor, msg.Subject())
 	}
-	if msg.Headers().Get("Nats-Msg-Id") == "" && ev.Type != entropy.ActionProgressType {
+	if msg.Headers().Get("Nats-Msg-Id") == "" && ev.Type != actions.ActionProgressType {
 		c.tb.Errorf("%s has no Nats-Msg-Id", ev.Type)
 	}
 	c.mu.Lock()
@@ -226,20 +227,20 @@ func (c *Control) report(msg jetstream.Msg) {
 
 // judge returns the verdict on a report, and the order for a retry if one is due. A duplicate report gets the
 // original verdict.
-func (c *Control) judge(ev *entropy.Event, rep entropy.ActionReport) (v entropy.ActionVerdict, again *outgoing) {
-	v = entropy.ActionVerdict{Report: ev.ID, ActionID: rep.ActionID, AttemptID: rep.AttemptID, Verdict: entropy.ReportSuperseded}
-	if ev.Type == entropy.ExecutorAnnouncedType {
-		v.Verdict = entropy.ReportAccepted
+func (c *Control) judge(ev *entropy.Event, rep actions.ActionReport) (v actions.ActionVerdict, again *outgoing) {
+	v = actions.ActionVerdict{Report: ev.ID, ActionID: rep.ActionID, AttemptID: rep.AttemptID, Verdict: actions.ReportSuperseded}
+	if ev.Type == actions.ExecutorAnnouncedType {
+		v.Verdict = actions.ReportAccepted
 		return v, nil
 	}
 	a := c.actions[rep.ActionID]
 	if a == nil {
-		v.Verdict, v.Message = entropy.ReportRefused, "no such action"
+		v.Verdict, v.Message = actions.ReportRefused, "no such action"
 		return v, nil
 	}
 	i := slices.IndexFunc(a.Attempts, func(t *Attempt) bool { return t.ID == rep.AttemptID })
 	if i < 0 {
-		v.Verdict, v.Message = entropy.ReportRefused, "no such attempt"
+		v.Verdict, v.Message = actions.ReportRefused, "no such attempt"
 		return v, nil
 	}
 	t := a.Attempts[i]
@@ -248,26 +249,26 @@ func (c *Control) judge(ev *entropy.Event, rep entropy.ActionReport) (v entropy.
 		return old, nil
 	}
 	current := i == len(a.Attempts)-1 && !a.State.Terminal()
-	if ev.Type == entropy.ActionProgressType {
+	if ev.Type == actions.ActionProgressType {
 		t.Progress = append(t.Progress, rep)
 	} else {
 		t.Story = append(t.Story, ev.Type)
 	}
 	switch ev.Type {
-	case entropy.ActionAcceptedType:
+	case actions.ActionAcceptedType:
 		late := time.Since(t.issued) > time.Duration(a.req.RemainingMS)*time.Millisecond
 		if current && !late && (t.Executor == "" || t.Executor == rep.Executor) {
 			if t.Executor == "" && c.conf.StartWithin > 0 {
 				time.AfterFunc(c.conf.StartWithin, func() { c.notStarted(a, t) })
 			}
-			t.Executor, v.Verdict = rep.Executor, entropy.ReportAccepted
+			t.Executor, v.Verdict = rep.Executor, actions.ReportAccepted
 			if !t.started {
-				a.State = entropy.ActionAccepted
+				a.State = actions.ActionAccepted
 			}
 		}
-	case entropy.ActionStartedType, entropy.ActionProgressType:
+	case actions.ActionStartedType, actions.ActionProgressType:
 		if current && t.Executor == rep.Executor {
-			a.State, t.started, v.Verdict = entropy.ActionStarted, true, entropy.ReportAccepted
+			a.State, t.started, v.Verdict = actions.ActionStarted, true, actions.ReportAccepted
 		}
 	default:
 		again = c.result(a, t, ev, rep, current, &v)
@@ -277,26 +278,26 @@ func (c *Control) judge(ev *entropy.Event, rep entropy.ActionReport) (v entropy.
 	return v, again
 }
 
-func (c *Control) result(a *Action, t *Attempt, ev *entropy.Event, rep entropy.ActionReport, current bool, v *entropy.ActionVerdict) *outgoing {
+func (c *Control) result(a *Action, t *Attempt, ev *entropy.Event, rep actions.ActionReport, current bool, v *actions.ActionVerdict) *outgoing {
 	if t.Executor == "" && current { // a result is valid without a prior acceptance
 		t.Executor = rep.Executor
 	}
-	if a.State.Terminal() || !current && ev.Type != entropy.ActionSucceededType || t.Executor != rep.Executor {
+	if a.State.Terminal() || !current && ev.Type != actions.ActionSucceededType || t.Executor != rep.Executor {
 		return nil
 	}
-	v.Verdict, a.Last = entropy.ReportAccepted, rep
+	v.Verdict, a.Last = actions.ReportAccepted, rep
 	t.started = true
 	switch {
-	case ev.Type == entropy.ActionSucceededType:
+	case ev.Type == actions.ActionSucceededType:
 		a.State = entropy.ActionSucceeded
-	case ev.Type == entropy.ActionCanceledType:
-		a.State = entropy.ActionCanceled
+	case ev.Type == actions.ActionCanceledType:
+		a.State = actions.ActionCanceled
 	case !rep.Final && len(a.Attempts) < a.max:
-		a.State = entropy.ActionRetrying
+		a.State = actions.ActionRetrying
 		m := c.next(a)
 		return &m
 	default:
-		a.State = entropy.ActionFailed
+		a.State = actions.ActionFailed
 	}
 	a.Ends++
 	return nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 )
 
@@ -24,7 +25,7 @@ func (h Handlers) Call(ctx context.Context, command, args string, change ...func
 		return nil, fmt.Errorf("no handler for %s", command)
 	}
 	t := &executor.Task{Log: slog.New(slog.DiscardHandler), Event: entropy.Event{EntityID: "job:abc123"},
-		Order: entropy.ActionOrder{ActionID: "act-1", AttemptID: "attempt-1", Attempt: 1, Command: command, Args: []byte(args)}}
+		Order: actions.ActionOrder{ActionID: "act-1", AttemptID: "attempt-1", Attempt: 1, Command: command, Args: []byte(args)}}
 	for _, f := range change {
 		f(t)
 	}

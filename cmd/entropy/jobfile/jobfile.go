@@ -14,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 	"github.com/entropy-fabric/entropy/internal/format/yamlfile"
 )
@@ -64,13 +65,13 @@ type Job struct {
 // Range holds the indexes of an array. Spec is nil if the job is not an array.
 type Range struct{ Spec *entropy.ArraySpec }
 
-// UnmarshalJSON reads the forms of [entropy.ParseArray], or a list of indexes.
+// UnmarshalJSON reads the forms of [jobs.ParseArray], or a list of indexes.
 func (r *Range) UnmarshalJSON(b []byte) (err error) {
 	var s string
 	if json.Unmarshal(b, &s) != nil {
 		s = strings.NewReplacer("[", "", "]", "", `"`, "", " ", "").Replace(string(b))
 	}
-	r.Spec, err = entropy.ParseArray(s)
+	r.Spec, err = jobs.ParseArray(s)
 	return err
 }
 
@@ -112,8 +113,8 @@ func (a *After) UnmarshalJSON(b []byte) error {
 
 func (a *After) check() error {
 	switch a.On {
-	case "", entropy.OnEnd, entropy.OnFailure:
-	case entropy.OnSuccess:
+	case "", jobs.OnEnd, jobs.OnFailure:
+	case jobs.OnSuccess:
 		a.On = ""
 	default:
 		return fmt.Errorf("unknown condition %q: use success, failure or end", a.On)
@@ -257,8 +258,8 @@ func smallMemory(j *Job, n *yaml.Node) (key string, at *yaml.Node) {
 	const least = 1 << 20 * entropy.Unit
 	small := func(a entropy.Amount) bool { return a > 0 && a < least }
 	switch {
-	case small(j.Resources[entropy.ResourceMemory]):
-		return "job.resources.mem", yamlfile.Find(n, "resources", entropy.ResourceMemory)
+	case small(j.Resources[jobs.ResourceMemory]):
+		return "job.resources.mem", yamlfile.Find(n, "resources", jobs.ResourceMemory)
 	case small(j.GPUMemory):
 		return "job.gpu_mem", yamlfile.Find(n, "gpu_mem")
 	}
@@ -285,11 +286,11 @@ func checkNames(file string, jobs []Job) error {
 // Submissions converts jobs to submissions for one atomic request. It calls newID for each job without an ID, and
 // replaces references to the file's job names with IDs. The caller must fill in the inputs, the project, the lines
 // of each_line and the rows of params_file.
-func Submissions(jobs []Job, newID func() string) []entropy.Submission {
+func Submissions(list []Job, newID func() string) []entropy.Submission {
 	ids := make(map[entropy.JobID]entropy.JobID)
-	subs := make([]entropy.Submission, len(jobs))
-	for i := range jobs {
-		j := &jobs[i]
+	subs := make([]entropy.Submission, len(list))
+	for i := range list {
+		j := &list[i]
 		id := j.ID
 		if id == "" {
 			id = entropy.JobID(newID())
@@ -301,7 +302,7 @@ func Submissions(jobs []Job, newID func() string) []entropy.Submission {
 		subs[i].Spec.Setup = j.Setup.Spec
 		if spec := &subs[i].Spec; j.Nodes.Spec != nil {
 			if spec.Nodes = j.Nodes.Spec; spec.Disconnect.Worker == "" {
-				spec.Disconnect.Worker = entropy.DisconnectStop
+				spec.Disconnect.Worker = jobs.DisconnectStop
 			}
 		}
 		if j.Array.Spec != nil || len(j.Params) > 0 {
@@ -310,14 +311,14 @@ func Submissions(jobs []Job, newID func() string) []entropy.Submission {
 			subs[i].Array = &array
 		}
 	}
-	for i := range jobs {
-		for _, a := range jobs[i].After {
+	for i := range list {
+		for _, a := range list[i].After {
 			if id, own := ids[a.Job]; own {
 				a.Job = id
 			}
 			subs[i].Spec.After = append(slices.Clip(subs[i].Spec.After), a.Dependency)
 		}
-		for _, s := range jobs[i].InputFrom {
+		for _, s := range list[i].InputFrom {
 			subs[i].Spec.After = append(slices.Clip(subs[i].Spec.After), s.resolve(ids))
 		}
 	}

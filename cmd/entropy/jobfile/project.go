@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Setup holds the step that builds a job's environment. Spec is nil if there is none.
@@ -56,13 +57,13 @@ func (l *Links) UnmarshalJSON(b []byte) error {
 // [After] does.
 type Source struct{ entropy.Dependency }
 
-// UnmarshalJSON reads the forms of [entropy.ParseInputFrom].
+// UnmarshalJSON reads the forms of [jobs.ParseInputFrom].
 func (s *Source) UnmarshalJSON(b []byte) (err error) {
 	var text string
 	if json.Unmarshal(b, &text) != nil {
 		return errors.New(`write it as "NAME", "DIR=NAME" or "NAME:end"`)
 	}
-	s.Dependency, err = entropy.ParseInputFrom(text)
+	s.Dependency, err = jobs.ParseInputFrom(text)
 	return err
 }
 

@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/accounting"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
-// The values of entropy.JobNotice.Kind.
+// The values of jobs.JobNotice.Kind.
 const (
 	kindStuck   = "stuck"
 	kindQuiet   = "quiet"
@@ -30,23 +31,23 @@ func limitsOf(p *entropy.Policy) limits {
 
 // judge returns the warnings that apply to a running job: that it is stuck, shows no activity, or leaves a GPU idle.
 // The "stuck" argument is the reason to think that it is stuck, or "".
-func (r *run) judge(l limits, stuck string, now time.Time) (all []entropy.JobNotice) {
+func (r *run) judge(l limits, stuck string, now time.Time) (all []jobs.JobNotice) {
 	if r.job.CancelRequested || r.job.PreemptRequested {
 		return nil
 	}
 	if stuck != "" {
-		all = append(all, entropy.JobNotice{Kind: kindStuck, Text: "it seems stuck: " + stuck})
+		all = append(all, jobs.JobNotice{Kind: kindStuck, Text: "it seems stuck: " + stuck})
 	}
 	subject, waits := "it", r.job.Spec.Actor || r.job.Spec.Console != nil && r.job.Spec.Console.TTY
-	if slices.ContainsFunc(r.members, func(m member) bool { return m.phase == entropy.PhaseSetup }) {
+	if slices.ContainsFunc(r.members, func(m member) bool { return m.phase == jobs.PhaseSetup }) {
 		subject, waits = "its setup", false
 	}
 	if quiet := r.quiet(now); quiet != nil && quiet.D() >= l.quiet && !waits {
-		all = append(all, entropy.JobNotice{Kind: kindQuiet,
+		all = append(all, jobs.JobNotice{Kind: kindQuiet,
 			Text: fmt.Sprintf("%s has been quiet for %s: no output or progress, and almost no CPU or I/O; it may be waiting or hung", subject, rounded(*quiet))})
 	}
 	if text := r.idleGPUs(l.idleGPU, now); text != "" {
-		all = append(all, entropy.JobNotice{Kind: kindIdleGPU, Text: text})
+		all = append(all, jobs.JobNotice{Kind: kindIdleGPU, Text: text})
 	}
 	return all
 }
@@ -57,7 +58,7 @@ func (r *run) idleGPUs(limit time.Duration, now time.Time) string {
 	for rank, s := range r.samples(now) {
 		for _, g := range s.GPUs {
 			if g.Busy != nil && g.Idle.D() >= limit {
-				worker := r.job.Holder(entropy.MemberAssignment(r.job.Lease.AssignmentID, rank))
+				worker := r.job.Holder(jobs.MemberAssignment(r.job.Lease.AssignmentID, rank))
 				names, shortest = append(names, fmt.Sprintf("GPU %d of %s", g.Index, worker)), min(shortest, g.Idle)
 			}
 		}
@@ -80,12 +81,12 @@ const (
 
 // sizing returns hints for a successful attempt whose resource usage is far from its request. Requests are per host, so
 // the busiest host counts.
-func sizing(t *entropy.Attempt) (all []entropy.JobNotice) {
+func sizing(t *entropy.Attempt) (all []jobs.JobNotice) {
 	if t.Usage == nil || (t.Usage.Wall-t.Usage.Setup).D() < leastSized {
 		return nil
 	}
 	hint := func(format string, args ...any) {
-		all = append(all, entropy.JobNotice{Kind: kindSizing, Text: fmt.Sprintf(format, args...)})
+		all = append(all, jobs.JobNotice{Kind: kindSizing, Text: fmt.Sprintf(format, args...)})
 	}
 	var cpus float64
 	for _, host := range t.PerHost() {
@@ -118,7 +119,7 @@ func memoryHint(t *entropy.Attempt) string {
 		sampled, peak = max(sampled, memory), max(peak, memory, host.Usage.MaxMemory)
 		exact = exact && host.Usage.MaxMemory >= memory
 	}
-	asked := accounting.Units(t.Resources[entropy.ResourceMemory])
+	asked := accounting.Units(t.Resources[jobs.ResourceMemory])
 	advise := func(bound string, used int64) string {
 		return fmt.Sprintf("it used %s %s of memory and requested %s; consider --mem %.0f00M",
 			bound, human.Size(used), human.Size(int64(asked)), math.Ceil(1.5*float64(used)/1e8))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/accounting"
 )
 
@@ -22,16 +23,16 @@ type run struct {
 	prepared time.Time // the last heartbeat that showed a download or a setup; zero if none did
 
 	series  series
-	notices []entropy.JobNotice
+	notices []jobs.JobNotice
 	queued  []string // the kinds of notices that were already queued for sending
 }
 
 // member holds the latest heartbeat data for one host of a running attempt.
 type member struct {
 	at       time.Time
-	phase    entropy.Phase
-	sample   entropy.Sample
-	progress entropy.Progress
+	phase    jobs.Phase
+	sample   jobs.Sample
+	progress jobs.Progress
 	reports  int64 // number of progress reports, as counted by the worker
 	changes  int64 // heartbeats that had a new report
 
@@ -54,24 +55,24 @@ func (r *run) hear(h *entropy.Held, now time.Time) {
 	m := &r.members[max(0, t.Member(h.AssignmentID))]
 	before := *m
 	m.count(now.Sub(cmp.Or(m.at, r.since)))
-	m.at, m.phase, m.sample = now, h.Phase, entropy.Sample{}
+	m.at, m.phase, m.sample = now, h.Phase, jobs.Sample{}
 	if h.Spooled {
-		m.phase = entropy.PhaseSent
+		m.phase = jobs.PhaseSent
 	}
-	if s := h.Sample; s != nil && len(s.GPUs) <= entropy.MaxDevices {
+	if s := h.Sample; s != nil && len(s.GPUs) <= jobs.MaxDevices {
 		m.sample, m.reports = *s, s.Reports
 	}
 	if h.Progress != nil {
 		m.progress = h.Progress.Bounded()
 	}
-	if m.phase == entropy.PhaseInputs || m.phase == entropy.PhaseSetup || m.phase == entropy.PhaseReady {
+	if m.phase == jobs.PhaseInputs || m.phase == jobs.PhaseSetup || m.phase == jobs.PhaseReady {
 		r.prepared = now
 	}
 	switch {
-	case m.phase == entropy.PhaseInputs && m.sample.Read != nil && (before.sample.Read == nil || *before.sample.Read != *m.sample.Read):
+	case m.phase == jobs.PhaseInputs && m.sample.Read != nil && (before.sample.Read == nil || *before.sample.Read != *m.sample.Read):
 		r.since = now
 		r.advance(now) // its download has received more
-	case m.phase == entropy.PhaseSetup || m.phase == entropy.PhaseReady:
+	case m.phase == jobs.PhaseSetup || m.phase == jobs.PhaseReady:
 		r.since = now // the first pause between reports starts after the setup
 	case m.progress != before.progress || m.reports > max(1, before.reports):
 		r.longest, r.moved = max(r.longest, min(now.Sub(r.moved), now.Sub(r.since))), now
@@ -92,7 +93,7 @@ func (r *run) ended(rank int) bool {
 func (r *run) allSetUp() bool {
 	for rank, t := range r.attempt().Members {
 		m := &r.members[rank]
-		if t.End != entropy.EndSucceeded && (t.End != "" || m.at.IsZero() || m.phase != "" && m.phase != entropy.PhaseReady) {
+		if t.End != entropy.EndSucceeded && (t.End != "" || m.at.IsZero() || m.phase != "" && m.phase != jobs.PhaseReady) {
 			return false
 		}
 	}
@@ -101,8 +102,8 @@ func (r *run) allSetUp() bool {
 
 // samples returns the latest usage sample of each of the job's hosts, by rank. An entry is the zero value if the job
 // has ended on that host, or its worker has sent no heartbeat within the lease TTL.
-func (r *run) samples(now time.Time) []entropy.Sample {
-	all := make([]entropy.Sample, len(r.members))
+func (r *run) samples(now time.Time) []jobs.Sample {
+	all := make([]jobs.Sample, len(r.members))
 	for rank, m := range r.members {
 		if !r.ended(rank) && now.Sub(m.at) <= r.job.Lease.TTL.D() {
 			all[rank] = m.sample
@@ -112,9 +113,9 @@ func (r *run) samples(now time.Time) []entropy.Sample {
 }
 
 // total returns the job's resource usage, summed over its hosts. It returns nil if no host has been measured.
-func (r *run) total(now time.Time) *entropy.Sample {
+func (r *run) total(now time.Time) *jobs.Sample {
 	all := r.samples(now)
-	if !slices.ContainsFunc(all, func(s entropy.Sample) bool { return s.Output != nil }) {
+	if !slices.ContainsFunc(all, func(s jobs.Sample) bool { return s.Output != nil }) {
 		return nil
 	}
 	for rank, t := range r.attempt().PerHost() {
@@ -135,7 +136,7 @@ func (r *run) quiet(now time.Time) (shortest *entropy.Duration) {
 	for rank, s := range r.samples(now) {
 		m := &r.members[rank]
 		switch {
-		case r.ended(rank), m.phase == entropy.PhaseReady, m.phase == entropy.PhaseSetup && m.sample.Output == nil: // the member has no process
+		case r.ended(rank), m.phase == jobs.PhaseReady, m.phase == jobs.PhaseSetup && m.sample.Output == nil: // the member has no process
 		case s.Quiet == nil:
 			return nil
 		case shortest == nil || *s.Quiet < *shortest:

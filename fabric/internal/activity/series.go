@@ -3,7 +3,7 @@ package activity
 import (
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/accounting"
 )
 
@@ -15,7 +15,7 @@ const (
 // series holds usage samples for a whole attempt in bounded memory. When it is full, it drops every other point and
 // doubles the sampling interval.
 type series struct {
-	points   []entropy.SamplePoint
+	points   []jobs.SamplePoint
 	halvings int
 }
 
@@ -24,7 +24,7 @@ func (r *run) plot(now time.Time) {
 	if n := len(s.points); n > 0 && now.Sub(s.points[n-1].At) < firstStep<<s.halvings {
 		return
 	}
-	p := entropy.SamplePoint{At: now.UTC().Truncate(time.Second)}
+	p := jobs.SamplePoint{At: now.UTC().Truncate(time.Second)}
 	if total := r.total(now); total != nil {
 		p.CPUs, p.Memory, p.GPUBusy = total.CPUs, total.Memory, accounting.MeanBusy(total.GPUs)
 	} else if len(s.points) == 0 {

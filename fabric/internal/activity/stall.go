@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/peers"
 )
 
@@ -44,7 +44,7 @@ func (r *run) observe(l limits, now time.Time) peers.Observation {
 		r.advance(c[len(c)-1].At)
 	}
 	if slices.ContainsFunc(r.members, func(m member) bool {
-		return m.phase == entropy.PhaseSetup && (m.sample.Quiet == nil || m.sample.Quiet.D() < l.quiet)
+		return m.phase == jobs.PhaseSetup && (m.sample.Quiet == nil || m.sample.Quiet.D() < l.quiet)
 	}) {
 		r.advance(now)
 	}
@@ -52,7 +52,7 @@ func (r *run) observe(l limits, now time.Time) peers.Observation {
 	var stalls []time.Duration
 	for rank, m := range r.members {
 		switch {
-		case r.ended(rank), m.phase == entropy.PhaseSent: // the member has no process
+		case r.ended(rank), m.phase == jobs.PhaseSent: // the member has no process
 		case now.Sub(m.at) > m.due:
 			return o
 		default:

@@ -5,14 +5,15 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/telemetry"
 	"github.com/entropy-fabric/entropy/internal/analysis/accounting"
 )
 
 // Describe returns j with its activity and progress filled in, without modifying j itself. j may be nil.
 func (w *Watcher) Describe(j *entropy.Job) *entropy.Job {
-	var a entropy.Activity
-	var progress *entropy.Progress
+	var a jobs.Activity
+	var progress *jobs.Progress
 	switch {
 	case j == nil:
 	case j.State == entropy.Running && j.Lease != nil:
@@ -36,7 +37,7 @@ func (w *Watcher) Describe(j *entropy.Job) *entropy.Job {
 	return &c
 }
 
-func (w *Watcher) current(j *entropy.Job) (a entropy.Activity, progress *entropy.Progress) {
+func (w *Watcher) current(j *entropy.Job) (a jobs.Activity, progress *jobs.Progress) {
 	now := w.now()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -47,26 +48,26 @@ func (w *Watcher) current(j *entropy.Job) (a entropy.Activity, progress *entropy
 	if a.Total, a.Notices, a.PreparedAt = r.total(now), r.notices, r.prepared.UTC(); len(r.members) > 1 {
 		a.Members = r.samples(now)
 	}
-	if i := slices.IndexFunc(r.members, func(m member) bool { return m.progress != entropy.Progress{} }); i >= 0 {
+	if i := slices.IndexFunc(r.members, func(m member) bool { return m.progress != jobs.Progress{} }); i >= 0 {
 		progress = new(r.members[i].progress)
 	}
 	return a, progress
 }
 
 // Series returns a running job's resource usage over time, for plotting.
-func (w *Watcher) Series(id entropy.JobID) entropy.SampleSeries {
+func (w *Watcher) Series(id entropy.JobID) jobs.SampleSeries {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	points := []entropy.SamplePoint{}
+	points := []jobs.SamplePoint{}
 	if r := w.runs[id]; r != nil {
 		points = append(points, r.series.points...)
 	}
-	return entropy.SampleSeries{Points: points}
+	return jobs.SampleSeries{Points: points}
 }
 
 // idleNotices returns the job's notices without the "stuck" notice, which is reported as an alarm instead.
-func (r *run) idleNotices() []entropy.JobNotice {
-	return slices.DeleteFunc(slices.Clone(r.notices), func(n entropy.JobNotice) bool { return n.Kind == kindStuck })
+func (r *run) idleNotices() []jobs.JobNotice {
+	return slices.DeleteFunc(slices.Clone(r.notices), func(n jobs.JobNotice) bool { return n.Kind == kindStuck })
 }
 
 // Notes returns sentences about a job's activity, to be added to the job's explanation.
@@ -87,7 +88,7 @@ func (w *Watcher) Idle() (all []*entropy.Job) {
 	w.each(func(r *run) {
 		if notices := r.idleNotices(); len(notices) > 0 {
 			j := r.job.Summary()
-			j.Activity, all = &entropy.Activity{Notices: notices}, append(all, j)
+			j.Activity, all = &jobs.Activity{Notices: notices}, append(all, j)
 		}
 	})
 	slices.SortFunc(all, func(a, b *entropy.Job) int { return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID)) })
@@ -102,7 +103,7 @@ func (w *Watcher) Stats() (st telemetry.ActivityStats) {
 		for _, n := range r.notices {
 			st.Notices[n.Kind]++
 		}
-		s := cmp.Or(r.total(now), new(entropy.Sample))
+		s := cmp.Or(r.total(now), new(jobs.Sample))
 		if s.CPUs == nil || s.Memory == nil {
 			st.Unmeasured++
 		} else {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/peers"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
@@ -29,7 +31,7 @@ type Config struct {
 	Healer Healer
 	Policy func(context.Context) (entropy.Policy, error)
 	// Notify sends a notice to the job's notification target, unless it was already sent.
-	Notify func(ctx context.Context, j *entropy.Job, n entropy.JobNotice) error
+	Notify func(ctx context.Context, j *entropy.Job, n jobs.JobNotice) error
 	Logger *slog.Logger
 }
 
@@ -46,7 +48,7 @@ type Watcher struct {
 // message is a notice that is queued for a job's notification target.
 type message struct {
 	job    *entropy.Job
-	notice entropy.JobNotice
+	notice jobs.JobNotice
 }
 
 const (
@@ -72,7 +74,7 @@ func Open(ctx context.Context, j *journal.Journal) (*Watcher, error) {
 // Connect supplies the watcher's dependencies. Call it before [Watcher.Run].
 func (w *Watcher) Connect(conf Config) { w.conf = conf }
 
-func (w *Watcher) follow(batch []entropy.Change) {
+func (w *Watcher) follow(batch []core.Change) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i := range batch {
@@ -93,7 +95,7 @@ func (w *Watcher) followJob(j *entropy.Job) {
 		w.runs[j.ID] = r
 	}
 	if r.job = j; j.PreemptRequested && r.attempt().Stuck { // queue the notice now: the attempt may end before the next review
-		w.queue(r, entropy.JobNotice{Kind: kindStuck, Text: "it will run again; it was " + r.attempt().Message})
+		w.queue(r, jobs.JobNotice{Kind: kindStuck, Text: "it will run again; it was " + r.attempt().Message})
 	}
 }
 
@@ -109,7 +111,7 @@ func (w *Watcher) Heard(worker entropy.WorkerID, held []entropy.Held) (proceed [
 		if r == nil || r.job.Holder(h.AssignmentID) != worker {
 			continue
 		}
-		if r.hear(h, now); h.Phase == entropy.PhaseReady && r.allSetUp() {
+		if r.hear(h, now); h.Phase == jobs.PhaseReady && r.allSetUp() {
 			proceed = append(proceed, h.AssignmentID)
 		}
 	}
@@ -166,8 +168,8 @@ func (w *Watcher) each(f func(*run)) {
 	}
 }
 
-func (w *Watcher) queue(r *run, n entropy.JobNotice) {
-	if n.Kind != kindStuck && slices.ContainsFunc(r.notices, func(o entropy.JobNotice) bool { return o.Kind == kindStuck }) {
+func (w *Watcher) queue(r *run, n jobs.JobNotice) {
+	if n.Kind != kindStuck && slices.ContainsFunc(r.notices, func(o jobs.JobNotice) bool { return o.Kind == kindStuck }) {
 		return // the notice that the job is stuck makes this one redundant
 	}
 	if r.job.Spec.Notify != "" && !slices.Contains(r.queued, n.Kind) && len(w.unsent) < maxUnsent {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/peers"
 )
 
@@ -29,14 +30,14 @@ func (l *lab) Stuck(entropy.JobID) string                                       
 
 func newLab(members int) *lab {
 	l := &lab{at: time.Unix(1e9, 0), job: &entropy.Job{ID: "j", State: entropy.Running, Spec: entropy.JobSpec{Notify: "ops"},
-		Lease: &entropy.Lease{AssignmentID: "a", WorkerID: "w", TTL: entropy.Duration(time.Minute)}, Attempts: []entropy.Attempt{{AssignmentID: "a"}}}}
+		Lease: &jobs.Lease{AssignmentID: "a", WorkerID: "w", TTL: entropy.Duration(time.Minute)}, Attempts: []entropy.Attempt{{AssignmentID: "a"}}}}
 	for rank := range members {
 		l.job.Spec.Nodes = new(entropy.Nodes)
-		l.job.Attempts[0].Members = append(l.job.Attempts[0].Members, entropy.JobMember{AssignmentID: entropy.MemberAssignment("a", rank), WorkerID: "w"})
+		l.job.Attempts[0].Members = append(l.job.Attempts[0].Members, jobs.JobMember{AssignmentID: jobs.MemberAssignment("a", rank), WorkerID: "w"})
 	}
 	l.Watcher = newWatcher(func() time.Time { return l.at })
 	l.Connect(Config{Healer: l, Logger: slog.New(slog.DiscardHandler), Policy: func(context.Context) (entropy.Policy, error) { return entropy.Policy{}, nil },
-		Notify: func(_ context.Context, _ *entropy.Job, n entropy.JobNotice) error {
+		Notify: func(_ context.Context, _ *entropy.Job, n jobs.JobNotice) error {
 			if l.broken == nil {
 				l.told = append(l.told, n.Kind)
 			}
@@ -51,7 +52,7 @@ func newLab(members int) *lab {
 func (l *lab) beat(held ...entropy.Held) []entropy.AssignmentID {
 	l.at = l.at.Add(5 * time.Second)
 	for rank := range held {
-		held[rank].JobID, held[rank].AssignmentID = "j", entropy.MemberAssignment("a", rank)
+		held[rank].JobID, held[rank].AssignmentID = "j", jobs.MemberAssignment("a", rank)
 	}
 	proceed := l.Heard("w", held)
 	l.review(context.Background())
@@ -59,13 +60,13 @@ func (l *lab) beat(held ...entropy.Held) []entropy.AssignmentID {
 	return proceed
 }
 
-func quietFor(d time.Duration, phase entropy.Phase) entropy.Held {
-	return entropy.Held{Phase: phase, Sample: &entropy.Sample{Quiet: new(entropy.Duration(d)), CPUs: new(1.0), Output: new(int64)}}
+func quietFor(d time.Duration, phase jobs.Phase) entropy.Held {
+	return entropy.Held{Phase: phase, Sample: &jobs.Sample{Quiet: new(entropy.Duration(d)), CPUs: new(1.0), Output: new(int64)}}
 }
 
 func TestProgress(t *testing.T) {
 	says := func(format string, n int) entropy.Held {
-		return entropy.Held{Progress: entropy.ParseProgress(fmt.Sprintf(format, n))}
+		return entropy.Held{Progress: jobs.ParseProgress(fmt.Sprintf(format, n))}
 	}
 	for name, c := range map[string]struct {
 		held  func(i int) entropy.Held
@@ -76,18 +77,18 @@ func TestProgress(t *testing.T) {
 		"starting over": {func(i int) entropy.Held { return says("%d/3", i%3) }, true},
 		"seldom":        {func(i int) entropy.Held { return says("%d/9", i/25) }, true},
 		"decimal": {func(i int) entropy.Held {
-			return entropy.Held{Progress: says("12.%02d%%", i).Progress, Sample: &entropy.Sample{Reports: int64(i)}}
+			return entropy.Held{Progress: says("12.%02d%%", i).Progress, Sample: &jobs.Sample{Reports: int64(i)}}
 		}, true},
 		"repeated":     {func(i int) entropy.Held { return []entropy.Held{says("%d/9", 3), {}}[i%2] }, false},
 		"busy loop":    {func(int) entropy.Held { return quietFor(0, "") }, false},
-		"active setup": {func(int) entropy.Held { return quietFor(time.Minute, entropy.PhaseSetup) }, true},
+		"active setup": {func(int) entropy.Held { return quietFor(time.Minute, jobs.PhaseSetup) }, true},
 		"download": {func(i int) entropy.Held {
-			return entropy.Held{Phase: entropy.PhaseInputs, Sample: &entropy.Sample{Read: new(int64(i))}}
+			return entropy.Held{Phase: jobs.PhaseInputs, Sample: &jobs.Sample{Read: new(int64(i))}}
 		}, true},
 		"hung download": {func(int) entropy.Held {
-			return entropy.Held{Phase: entropy.PhaseInputs, Sample: &entropy.Sample{Read: new(int64(1))}}
+			return entropy.Held{Phase: jobs.PhaseInputs, Sample: &jobs.Sample{Read: new(int64(1))}}
 		}, false},
-		"hung setup": {func(int) entropy.Held { return quietFor(time.Hour, entropy.PhaseSetup) }, false},
+		"hung setup": {func(int) entropy.Held { return quietFor(time.Hour, jobs.PhaseSetup) }, false},
 	} {
 		l := newLab(0)
 		for i := range 100 {
@@ -101,7 +102,7 @@ func TestProgress(t *testing.T) {
 
 func TestPhasesOutsideTheCommand(t *testing.T) {
 	l := newLab(0)
-	for _, h := range []entropy.Held{{Phase: entropy.PhaseInputs}, {Phase: entropy.PhaseSetup}, {Phase: entropy.PhaseFiles}, {Spooled: true}} {
+	for _, h := range []entropy.Held{{Phase: jobs.PhaseInputs}, {Phase: jobs.PhaseSetup}, {Phase: jobs.PhaseFiles}, {Spooled: true}} {
 		if l.beat(h); !l.seen.OutsideCommand {
 			t.Errorf("after %+v: %+v", h, l.seen)
 		}
@@ -125,7 +126,7 @@ func TestAllMembersCount(t *testing.T) {
 	if a := l.Describe(l.job).Activity; *a.Total.CPUs != 2 || len(a.Notices) > 0 {
 		t.Errorf("with an active member: %+v", a)
 	}
-	l.beat(entropy.Held{Phase: entropy.PhaseReady}, quietFor(time.Hour, entropy.PhaseSetup))
+	l.beat(entropy.Held{Phase: jobs.PhaseReady}, quietFor(time.Hour, jobs.PhaseSetup))
 	if notes := l.Notes("j"); len(notes) != 1 || !strings.HasPrefix(notes[0], "its setup has been quiet for 1h") {
 		t.Errorf("with a hung setup: %q", notes)
 	}
@@ -137,8 +138,8 @@ func TestAllMembersCount(t *testing.T) {
 }
 
 func TestMembersWaitForEachSetup(t *testing.T) {
-	l, ready := newLab(2), entropy.Held{Phase: entropy.PhaseReady}
-	if early := slices.Concat(l.beat(ready), l.beat(ready, entropy.Held{Phase: entropy.PhaseSetup}), l.beat(ready, entropy.Held{Spooled: true})); len(early) > 0 {
+	l, ready := newLab(2), entropy.Held{Phase: jobs.PhaseReady}
+	if early := slices.Concat(l.beat(ready), l.beat(ready, entropy.Held{Phase: jobs.PhaseSetup}), l.beat(ready, entropy.Held{Spooled: true})); len(early) > 0 {
 		t.Errorf("released early: %v", early)
 	}
 	if got := slices.Concat(l.beat(ready, ready), l.beat(ready, entropy.Held{})); !slices.Equal(got, []entropy.AssignmentID{"a-m1", "a"}) {
@@ -151,7 +152,7 @@ func TestEachNoticeIsSentOnce(t *testing.T) {
 	l.broken = errors.New("the disk is full")
 	for i := range 1000 {
 		h := quietFor(time.Duration(i%40)*time.Minute, "")
-		h.Sample.GPUs = []entropy.GPUSample{{Busy: new(0.0), Idle: *h.Sample.Quiet}}
+		h.Sample.GPUs = []jobs.GPUSample{{Busy: new(0.0), Idle: *h.Sample.Quiet}}
 		if l.beat(h); len(l.Notes("j")) != i%40/15 {
 			t.Fatalf("after %v: %q", h.Sample.Quiet, l.Notes("j"))
 		}
@@ -171,7 +172,7 @@ func TestEachNoticeIsSentOnce(t *testing.T) {
 func TestSizing(t *testing.T) {
 	hour := entropy.Duration(time.Hour)
 	a := entropy.Attempt{Resources: entropy.Resources{"cpu": 8 * entropy.Unit, "mem": 64e9 * entropy.Unit},
-		Usage: &entropy.Usage{UserCPU: hour, Wall: hour, MaxMemory: 2e9, Sampled: &entropy.Sample{Memory: new(int64(2e9))}}}
+		Usage: &jobs.Usage{UserCPU: hour, Wall: hour, MaxMemory: 2e9, Sampled: &jobs.Sample{Memory: new(int64(2e9))}}}
 	if got := sizing(&a); len(got) != 2 || !strings.HasSuffix(got[0].Text, "--cpus 1") || !strings.HasSuffix(got[1].Text, "--mem 3000M") {
 		t.Errorf("hints: %v", got)
 	}
@@ -205,7 +206,7 @@ func TestOnlyHeartbeatsShowAStall(t *testing.T) {
 		l.beat(h, h)
 		check("after a suspension", true, 10)
 	}
-	l.job.Checkpoints = []entropy.Checkpoint{{At: l.at}}
+	l.job.Checkpoints = []jobs.Checkpoint{{At: l.at}}
 	l.beat(h, h)
 	check("after a checkpoint", true, 0)
 	l.followJob(&entropy.Job{ID: "j"})
@@ -230,7 +231,7 @@ func TestSeldomReportsAreNeverGroundsForARestart(t *testing.T) {
 			l.followJob(l.job)
 		}
 		n := 1 + i/100
-		l.beat(entropy.Held{Progress: &entropy.Progress{Done: n, Total: 20}, Sample: &entropy.Sample{Reports: n}})
+		l.beat(entropy.Held{Progress: &jobs.Progress{Done: n, Total: 20}, Sample: &jobs.Sample{Reports: n}})
 		if l.seen.NoRhythm != (n < 3) || n > 1 && l.seen.Stalled > 0 {
 			t.Fatalf("heartbeat %d: %+v", i, l.seen)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
 	"github.com/entropy-fabric/entropy/actors/reflex"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cluster/telemetry"
 	"github.com/entropy-fabric/entropy/fabric/internal/healing"
 	"github.com/entropy-fabric/entropy/fabric/internal/timeline"
@@ -107,7 +108,7 @@ func (e *Engine) publishFindings(ctx context.Context) {
 
 func (e *Engine) relayFindings(ctx context.Context, refilled func()) error {
 	f := ledger.Follower{Source: e.ledger, Name: busFollower, Types: []string{analyzer.OwnPrefix}, Batch: 256, Logger: e.log,
-		Handle: func(ctx context.Context, rows []entropy.LedgerEntry) error {
+		Handle: func(ctx context.Context, rows []analysis.LedgerEntry) error {
 			if err := e.conf.Barrier(ctx); err != nil {
 				return err
 			}
@@ -123,11 +124,11 @@ func (e *Engine) relayFindings(ctx context.Context, refilled func()) error {
 }
 
 // ownFindings returns the events that the analyzer, the rules or a removal recorded, except those that only mark a start of the analyzer.
-func ownFindings(rows []entropy.LedgerEntry) (events []entropy.Event) {
+func ownFindings(rows []analysis.LedgerEntry) (events []entropy.Event) {
 	for i := range rows {
 		var e entropy.Event
 		own := rows[i].Origin == live.Origin || rows[i].Origin == reflex.Name || rows[i].Origin == imports.Origin
-		if own && json.Unmarshal(rows[i].Event, &e) == nil && e.Type != entropy.EntropyStarted {
+		if own && json.Unmarshal(rows[i].Event, &e) == nil && e.Type != analysis.EntropyStarted {
 			events = append(events, e)
 		}
 	}

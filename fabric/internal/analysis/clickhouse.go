@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
@@ -61,21 +63,21 @@ func (e *Engine) ClickHouse() (s clickhouse.Stats, ok bool) {
 	return s, true
 }
 
-// ActionStats implements [entropy.AnalyticsService].
-func (e *Engine) ActionStats(ctx context.Context, f entropy.ActionStatsFilter) ([]entropy.ActionStats, error) {
-	return query(ctx, e, func(ctx context.Context, l ledger.Analytics) ([]entropy.ActionStats, error) {
+// ActionStats implements [analysis.AnalyticsService].
+func (e *Engine) ActionStats(ctx context.Context, f analysis.ActionStatsFilter) ([]analysis.ActionStats, error) {
+	return query(ctx, e, func(ctx context.Context, l ledger.Analytics) ([]analysis.ActionStats, error) {
 		return statsWithRecovery(ctx, l, f)
 	})
 }
 
-// Steps implements [entropy.AnalyticsService].
-func (e *Engine) Steps(ctx context.Context, f entropy.StepFilter) ([]entropy.StepCounts, error) {
-	return query(ctx, e, func(ctx context.Context, l ledger.Analytics) ([]entropy.StepCounts, error) { return l.Steps(ctx, f) })
+// Steps implements [analysis.AnalyticsService].
+func (e *Engine) Steps(ctx context.Context, f analysis.StepFilter) ([]analysis.StepCounts, error) {
+	return query(ctx, e, func(ctx context.Context, l ledger.Analytics) ([]analysis.StepCounts, error) { return l.Steps(ctx, f) })
 }
 
-// Transitions implements [entropy.AnalyticsService].
-func (e *Engine) Transitions(ctx context.Context, f entropy.StepFilter) ([]entropy.TransitionCount, error) {
-	return query(ctx, e, func(ctx context.Context, l ledger.Analytics) ([]entropy.TransitionCount, error) {
+// Transitions implements [analysis.AnalyticsService].
+func (e *Engine) Transitions(ctx context.Context, f analysis.StepFilter) ([]analysis.TransitionCount, error) {
+	return query(ctx, e, func(ctx context.Context, l ledger.Analytics) ([]analysis.TransitionCount, error) {
 		return l.Transitions(ctx, f)
 	})
 }
@@ -102,7 +104,7 @@ func query[T any](ctx context.Context, e *Engine,
 
 // ClickHouseAlarms returns an alarm if ClickHouse is not accepting events, or if the analyzer has not been able to read
 // its history from there.
-func (e *Engine) ClickHouseAlarms() (all []entropy.Alarm) {
+func (e *Engine) ClickHouseAlarms() (all []service.Alarm) {
 	analyzer, missing := "", ""
 	if e.watch != nil {
 		analyzer, missing = "; the analyzer continues without it", e.watch.MissingHistory()

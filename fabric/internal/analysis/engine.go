@@ -9,11 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
 	"github.com/entropy-fabric/entropy/actors/analyzer/rule"
 	"github.com/entropy-fabric/entropy/actors/reflex"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/ingest"
@@ -100,7 +100,7 @@ func (e *Engine) Connect(ctx context.Context, system *actors.System, b *bus.Bus)
 		}
 	}
 	e.healer.Connect(healing.Config{System: system, Ledger: e.ledger, Analyzer: e.watch, Logger: e.log,
-		Remedies: func() bool { return e.Remedies() == entropy.RemediesOn }})
+		Remedies: func() bool { return e.Remedies() == service.RemediesOn }})
 	if !e.conf.NoRules {
 		e.reflex, err = reflex.New(reflex.Config{Ledger: e.ledger, Ask: system.RequestAction, File: e.conf.RulesFile, Load: e.conf.LoadRules,
 			Remedies: e.remediesOn, OwnSendActor: e.conf.OwnSendActor, Logger: e.log})

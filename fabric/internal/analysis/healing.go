@@ -7,6 +7,10 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/telemetry"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 	"github.com/entropy-fabric/entropy/internal/analysis/peers"
@@ -17,7 +21,7 @@ import (
 // default.
 func (e *Engine) remediesOn() bool {
 	p, _ := e.system.Policy(context.Background()) // reads memory and cannot fail
-	return p.Remedies == entropy.RemediesOn || p.Remedies == "" && e.healsByDefault
+	return p.Remedies == service.RemediesOn || p.Remedies == "" && e.healsByDefault
 }
 
 // Remedies returns the value of Status.Remedies: whether fixes for faulty workers and stuck jobs are applied
@@ -25,9 +29,9 @@ func (e *Engine) remediesOn() bool {
 func (e *Engine) Remedies() string {
 	switch {
 	case e.watch == nil || e.reflex == nil || !e.reflex.HasRemedies():
-		return entropy.RemediesOff
+		return service.RemediesOff
 	case e.remediesOn():
-		return entropy.RemediesOn
+		return service.RemediesOn
 	}
 	return entropy.RemediesSuggest
 }
@@ -36,16 +40,16 @@ func (e *Engine) Remedies() string {
 func (e *Engine) Brakes() *brake.Set { return e.healer.Brakes() }
 
 // Resumed stops throttling jobs on a worker or GPU, because a user has put it back into service.
-func (e *Engine) Resumed(w entropy.WorkerID, gpu *entropy.Device) { e.healer.Release(w, gpu) }
+func (e *Engine) Resumed(w entropy.WorkerID, gpu *jobs.Device) { e.healer.Release(w, gpu) }
 
 // maxStuckAlarms limits how many stuck jobs the status lists.
 const maxStuckAlarms = 10
 
 // HealingAlarms returns the alarms about faulty workers and stuck jobs, and one for each restriction on a worker, such
 // as a quarantine. It includes only those that the caller may see.
-func (e *Engine) HealingAlarms(ctx context.Context) (all []entropy.Alarm) {
+func (e *Engine) HealingAlarms(ctx context.Context) (all []service.Alarm) {
 	workers, _ := e.system.Workers(ctx) // reads memory and cannot fail
-	open := e.healer.Alarms(entropy.PrincipalFrom(ctx).Within())
+	open := e.healer.Alarms(core.PrincipalFrom(ctx).Within())
 	for i := range workers {
 		w := &workers[i]
 		for _, r := range w.Restrictions {
@@ -55,7 +59,7 @@ func (e *Engine) HealingAlarms(ctx context.Context) (all []entropy.Alarm) {
 			}); i >= 0 {
 				alarm.Hint = open[i].Advice
 			}
-			if w.State != entropy.WorkerLeft || alarm.Hint != "" { // advice about a worker's jobs still matters after it has left
+			if w.State != jobs.WorkerLeft || alarm.Hint != "" { // advice about a worker's jobs still matters after it has left
 				all = append(all, alarm)
 			}
 		}
@@ -64,7 +68,7 @@ func (e *Engine) HealingAlarms(ctx context.Context) (all []entropy.Alarm) {
 			all[len(all)-1].Hint = a.Advice
 		}
 	}
-	stuck := slices.DeleteFunc(open, func(a peers.Alarm) bool { return a.Channel != entropy.ChannelStuck || a.Muted })
+	stuck := slices.DeleteFunc(open, func(a peers.Alarm) bool { return a.Channel != analysis.ChannelStuck || a.Muted })
 	for _, a := range stuck[:min(len(stuck), maxStuckAlarms)] {
 		all = append(all, alarms.New(alarms.Stuck, string(a.Job), "job %s is stuck: %s", a.Label, a.Why))
 	}
@@ -75,12 +79,12 @@ func (e *Engine) HealingAlarms(ctx context.Context) (all []entropy.Alarm) {
 }
 
 // remedies maps the type of an alarm (its channel) to the worker restriction that is applied in response.
-var remedies = map[string]entropy.RestrictionKind{entropy.ChannelFailing: entropy.RestrictQuarantined, entropy.ChannelSlow: entropy.RestrictSlow}
+var remedies = map[string]jobs.RestrictionKind{entropy.ChannelFailing: jobs.RestrictQuarantined, entropy.ChannelSlow: jobs.RestrictSlow}
 
 // unremedied returns the open, unmuted alarms about w for which w has not been quarantined or marked slow.
 func unremedied(w *entropy.WorkerInfo, open []peers.Alarm) (all []peers.Alarm) {
 	for _, a := range open {
-		if a.Worker == w.ID && !a.Muted && a.Channel != entropy.ChannelStuck && w.Restricted(remedies[a.Channel], a.Tenant) == nil {
+		if a.Worker == w.ID && !a.Muted && a.Channel != analysis.ChannelStuck && w.Restricted(remedies[a.Channel], a.Tenant) == nil {
 			all = append(all, a)
 		}
 	}
@@ -95,7 +99,7 @@ func describe(a peers.Alarm) string {
 // restriction, such as a quarantine.
 func (e *Engine) Workers(ctx context.Context) ([]entropy.WorkerInfo, error) {
 	workers, err := e.system.Workers(ctx)
-	open := e.healer.Alarms(entropy.PrincipalFrom(ctx).Within())
+	open := e.healer.Alarms(core.PrincipalFrom(ctx).Within())
 	for i := range workers {
 		for _, a := range unremedied(&workers[i], open) {
 			workers[i].Alarms = append(workers[i].Alarms, describe(a))
@@ -138,14 +142,14 @@ func (e *Engine) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	x.Expected = j.Expected
 	if why := e.healer.Stuck(id); why != "" && !j.PreemptRequested && !j.CancelRequested {
 		x.Summary = "it seems stuck: " + why
-		x.Causes = slices.Insert(x.Causes, 0, entropy.Hurdle{Code: entropy.HurdleStuck, Text: x.Summary,
+		x.Causes = slices.Insert(x.Causes, 0, jobs.Hurdle{Code: jobs.HurdleStuck, Text: x.Summary,
 			Fix: fmt.Sprintf("entropy cancel %[1]s; entropy retry %[1]s", id)})
 	}
 	adviseNamed(&x, j)
 	x.Notes = append(slices.Clip(x.Notes), j.Remedied()...)
 	if a := j.LastAttempt(); a != nil {
 		for _, alarm := range e.healer.Alarms(j.TenantName()) {
-			if alarm.Worker == a.WorkerID && alarm.Channel != entropy.ChannelStuck {
+			if alarm.Worker == a.WorkerID && alarm.Channel != analysis.ChannelStuck {
 				x.Notes = append(x.Notes, fmt.Sprintf("worker %s, which has or had it, is %s: %s", a.WorkerID, alarm.Channel, alarm.Why))
 			}
 		}
@@ -158,7 +162,7 @@ func (e *Engine) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 func (e *Engine) doubts(j *entropy.Job) (notes []string) {
 	t := j.LastAttempt()
 	for _, a := range e.healer.Alarms(j.TenantName()) {
-		if a.Channel == entropy.ChannelFast && t != nil && t.WorkerID == a.Worker {
+		if a.Channel == analysis.ChannelFast && t != nil && t.WorkerID == a.Worker {
 			notes = append(notes, fmt.Sprintf("worker %s is %s; %s", a.Worker, describe(a), a.Advice))
 		}
 	}
@@ -167,17 +171,17 @@ func (e *Engine) doubts(j *entropy.Job) (notes []string) {
 
 // healingStats returns the healer's metrics.
 func (e *Engine) healingStats() telemetry.HealingStats {
-	st := telemetry.HealingStats{On: e.Remedies() == entropy.RemediesOn, Remedies: e.healer.Applied(),
-		Alarms: map[string]int{entropy.ChannelFailing: 0, entropy.ChannelSlow: 0, entropy.ChannelFast: 0, entropy.ChannelStuck: 0,
+	st := telemetry.HealingStats{On: e.Remedies() == service.RemediesOn, Remedies: e.healer.Applied(),
+		Alarms: map[string]int{entropy.ChannelFailing: 0, entropy.ChannelSlow: 0, analysis.ChannelFast: 0, analysis.ChannelStuck: 0,
 			peers.ChannelBraked: 0, peers.ChannelHanging: 0},
-		Restrictions: map[string]int{string(entropy.RestrictQuarantined): 0, string(entropy.RestrictSlow): 0}}
+		Restrictions: map[string]int{string(jobs.RestrictQuarantined): 0, string(jobs.RestrictSlow): 0}}
 	for _, a := range e.healer.Alarms("") {
 		st.Alarms[a.Channel]++
 	}
 	workers, _ := e.system.Workers(context.Background()) // reads memory and cannot fail
 	for i := range workers {
 		for _, r := range workers[i].Restrictions {
-			if workers[i].State != entropy.WorkerLeft {
+			if workers[i].State != jobs.WorkerLeft {
 				st.Restrictions[string(r.Kind)]++
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
@@ -48,7 +49,7 @@ func TestMessageWithTakenID(t *testing.T) {
 	if err != nil || len(dead) != 1 || dead[0].Raw != second || dead[0].Reason != reason {
 		t.Fatalf("%+v, %v", dead, err)
 	}
-	if r, err := in.ReplayDeadItem(ctx, dead[0].ID); err != nil || r.Status != entropy.IngestDead || r.Reason != reason {
+	if r, err := in.ReplayDeadItem(ctx, dead[0].ID); err != nil || r.Status != analysis.IngestDead || r.Reason != reason {
 		t.Errorf("replayed unchanged: %+v, %v", r, err)
 	}
 	rule := ingest.Rule{Name: "two", Match: map[string]string{"source.system": "two"}, ID: "two-{id}", Type: "{event_type}", Entity: "{entity_id}", TS: "ts"}

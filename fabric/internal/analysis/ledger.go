@@ -13,6 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
 	"github.com/entropy-fabric/entropy/actors/reflex"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
@@ -65,7 +67,7 @@ func (l guardedLedger) admit(records int) error {
 }
 
 // Record implements [ingest.Ledger].
-func (l guardedLedger) Record(ctx context.Context, at time.Time, obs []entropy.Observation, dead []entropy.DeadItem) ([]bool, []int64, error) {
+func (l guardedLedger) Record(ctx context.Context, at time.Time, obs []analysis.Observation, dead []analysis.DeadItem) ([]bool, []int64, error) {
 	if err := l.admit(len(obs) + len(dead)); err != nil {
 		return nil, nil, err
 	}
@@ -73,8 +75,8 @@ func (l guardedLedger) Record(ctx context.Context, at time.Time, obs []entropy.O
 }
 
 // RecordImport implements [imports.Recorder].
-func (l guardedLedger) RecordImport(ctx context.Context, id int64, at time.Time, obs []entropy.Observation,
-	dead []entropy.DeadItem) ([]entropy.IngestResult, []int64, error) {
+func (l guardedLedger) RecordImport(ctx context.Context, id int64, at time.Time, obs []analysis.Observation,
+	dead []analysis.DeadItem) ([]analysis.IngestResult, []int64, error) {
 	if err := l.admit(len(obs) + len(dead)); err != nil {
 		return nil, nil, err
 	}
@@ -82,7 +84,7 @@ func (l guardedLedger) RecordImport(ctx context.Context, id int64, at time.Time,
 }
 
 // Differences implements [imports.Recorder].
-func (l guardedLedger) Differences(ctx context.Context, at time.Time, obs []entropy.Observation) ([]string, error) {
+func (l guardedLedger) Differences(ctx context.Context, at time.Time, obs []analysis.Observation) ([]string, error) {
 	return l.imports.Differences(ctx, at, obs)
 }
 
@@ -121,7 +123,7 @@ func MoveAside(path string) (aside string, err error) {
 }
 
 // DamageAlarms returns an alarm for each damaged ledger file that [MoveAside] has renamed, until a user deletes the file.
-func (e *Engine) DamageAlarms() (all []entropy.Alarm) {
+func (e *Engine) DamageAlarms() (all []service.Alarm) {
 	files, _ := filepath.Glob(filepath.Join(e.conf.Dir, LedgerFile+asideMark+"*Z")) // the pattern is valid
 	for _, file := range files {
 		all = append(all, alarms.New(alarms.LedgerDamaged, file, "the ledger was damaged and is being rebuilt from the journal; "+

@@ -5,6 +5,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // adviseNamed corrects the advice for a named actor, which loses its state if canceled, until a retry brings it back.
@@ -17,12 +18,12 @@ func adviseNamed(x *entropy.Explanation, j *entropy.Job) {
 	}
 	for i := range x.Causes {
 		switch c := &x.Causes[i]; c.Code {
-		case entropy.HurdleCanceled, entropy.HurdleFailed:
+		case jobs.HurdleCanceled, jobs.HurdleFailed:
 			c.Fix = "entropy retry " + string(j.ID)
 			x.Notes = append(slices.Clip(x.Notes), "a retry brings back its state; a message before that creates a new actor of this name, with a new state")
 		case planner.ExcludedByAll:
 			c.Fix, c.Text = "entropy workers", "every matching worker refused it or failed while running it"
-		case entropy.HurdleStuck:
+		case jobs.HurdleStuck:
 			c.Fix = "entropy retry " + string(j.ID)
 		}
 	}

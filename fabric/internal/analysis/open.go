@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -39,7 +39,7 @@ func (e *Engine) keepAlarms(ctx context.Context, before time.Time) bool {
 		return false
 	}
 	// After a restart, the healer could not end an alarm about a worker or job whose events are gone.
-	kept := slices.DeleteFunc(open.Alarms, func(a incident.Alarm) bool { return !a.Received.Before(before) || entropy.IsPeerChannel(a.Channel) })
+	kept := slices.DeleteFunc(open.Alarms, func(a incident.Alarm) bool { return !a.Received.Before(before) || analysis.IsPeerChannel(a.Channel) })
 	if len(kept) == 0 {
 		err = note.Remove(e.conf.Dir, keptFile)
 	} else {

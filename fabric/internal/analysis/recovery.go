@@ -9,11 +9,12 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
 // statsWithRecovery returns a ledger's action statistics, with the time until the actions' anomalies recovered.
-func statsWithRecovery(ctx context.Context, l ledger.Analytics, f entropy.ActionStatsFilter) ([]entropy.ActionStats, error) {
+func statsWithRecovery(ctx context.Context, l ledger.Analytics, f analysis.ActionStatsFilter) ([]analysis.ActionStats, error) {
 	all, err := l.ActionStats(ctx, f)
 	if err != nil {
 		return nil, err
@@ -28,11 +29,11 @@ func statsWithRecovery(ctx context.Context, l ledger.Analytics, f entropy.Action
 		}
 	}
 	first := waiting.earliest()
-	causes := entropy.LedgerFilter{Types: []string{entropy.EntropyDeviation, entropy.SuggestedType}, From: first.Add(-suggestionLife)}
+	causes := entropy.LedgerFilter{Types: []string{analysis.EntropyDeviation, analysis.SuggestedType}, From: first.Add(-suggestionLife)}
 	if err := waiting.scan(ctx, l, causes, waiting.identify); err != nil {
 		return nil, err
 	}
-	return all, waiting.scan(ctx, l, entropy.LedgerFilter{Types: []string{entropy.EntropyRecovered}, From: first}, waiting.end)
+	return all, waiting.scan(ctx, l, entropy.LedgerFilter{Types: []string{analysis.EntropyRecovered}, From: first}, waiting.end)
 }
 
 // suggestionLife is the longest time between a suggestion and its action.
@@ -45,7 +46,7 @@ type trigger struct {
 	action  string
 	at      time.Time
 	anomaly anomalyKey // zero if unknown; any recovery of the case then counts
-	stats   *entropy.ActionStats
+	stats   *analysis.ActionStats
 }
 
 // anomalyKey distinguishes the anomalies that share a correlation ID.
@@ -59,7 +60,7 @@ func newAnomalyKey(entity, step, channel string) anomalyKey {
 }
 
 // scan applies the events that q selects, while any trigger waits.
-func (t triggers) scan(ctx context.Context, l ledger.Analytics, q entropy.LedgerFilter, apply func(*entropy.LedgerEntry)) error {
+func (t triggers) scan(ctx context.Context, l ledger.Analytics, q entropy.LedgerFilter, apply func(*analysis.LedgerEntry)) error {
 	for q.Limit = entropy.MaxIngest; len(t) > 0; {
 		page, err := l.Events(ctx, q)
 		if err != nil {
@@ -76,7 +77,7 @@ func (t triggers) scan(ctx context.Context, l ledger.Analytics, q entropy.Ledger
 }
 
 // identify applies a deviation or a suggestion. An action's anomaly is the one that its rule matched, or else the last before it.
-func (t triggers) identify(row *entropy.LedgerEntry) {
+func (t triggers) identify(row *analysis.LedgerEntry) {
 	var e entropy.Event
 	var attrs struct {
 		Action  string `json:"action_id"`
@@ -87,16 +88,16 @@ func (t triggers) identify(row *entropy.LedgerEntry) {
 		return
 	}
 	for i, x := range t[e.CorrelationID] {
-		last := e.Type == entropy.EntropyDeviation && x.anomaly == anomalyKey{} && e.TS.UnixMicro() == x.at.UnixMicro()
-		if last || e.Type == entropy.SuggestedType && attrs.Action == x.action {
+		last := e.Type == analysis.EntropyDeviation && x.anomaly == anomalyKey{} && e.TS.UnixMicro() == x.at.UnixMicro()
+		if last || e.Type == analysis.SuggestedType && attrs.Action == x.action {
 			t[e.CorrelationID][i].anomaly = newAnomalyKey(e.EntityID, attrs.Step, attrs.Channel)
 		}
 	}
 }
 
 // load adds the triggers of the actions that s counts as resolved.
-func (t triggers) load(ctx context.Context, l ledger.Analytics, f entropy.ActionStatsFilter, s *entropy.ActionStats) error {
-	f.Command, f.Tenant, f.Limit = s.Command, s.Tenant, entropy.MaxAnalytics
+func (t triggers) load(ctx context.Context, l ledger.Analytics, f analysis.ActionStatsFilter, s *analysis.ActionStats) error {
+	f.Command, f.Tenant, f.Limit = s.Command, s.Tenant, analysis.MaxAnalytics
 	for last := ""; ; {
 		page, err := l.ActionStates(ctx, f)
 		fresh := page[slices.IndexFunc(page, func(a ledger.ActionState) bool { return a.ID == last })+1:] // pages overlap
@@ -124,11 +125,11 @@ func (t triggers) earliest() (first time.Time) {
 }
 
 // end applies an entropy.recovered event. An anomaly that was adopted or given up has not recovered.
-func (t triggers) end(row *entropy.LedgerEntry) {
+func (t triggers) end(row *analysis.LedgerEntry) {
 	var e struct {
-		Entity      string                 `json:"entity_id"`
-		Correlation string                 `json:"correlation_id"`
-		Attrs       entropy.RecoveredAttrs `json:"attrs"`
+		Entity      string                  `json:"entity_id"`
+		Correlation string                  `json:"correlation_id"`
+		Attrs       analysis.RecoveredAttrs `json:"attrs"`
 	}
 	if row.Origin != live.Origin || json.Unmarshal(row.Event, &e) != nil || e.Attrs.How != analyzer.EndedNormal && e.Attrs.How != analyzer.EndedCame {
 		return

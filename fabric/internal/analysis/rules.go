@@ -4,8 +4,8 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/reflex"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cluster/telemetry"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
@@ -69,7 +69,7 @@ func (e *Engine) ruleStats() telemetry.RulesStats {
 const ruleRows = 100
 
 // Rules returns the rule engine, or nil if it is off.
-func (e *Engine) Rules() entropy.RuleService {
+func (e *Engine) Rules() analysis.RuleService {
 	if e.reflex == nil {
 		return nil
 	}

@@ -3,12 +3,13 @@ package analysis
 import (
 	"context"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // SourceAlarms returns an alarm for each silent source. Sources belong to no tenant, so a user sees none.
-func (e *Engine) SourceAlarms(ctx context.Context) []entropy.Alarm {
-	if e.watch == nil || entropy.PrincipalFrom(ctx).Within() != "" {
+func (e *Engine) SourceAlarms(ctx context.Context) []service.Alarm {
+	if e.watch == nil || core.PrincipalFrom(ctx).Within() != "" {
 		return nil
 	}
 	return e.watch.SourceAlarms()

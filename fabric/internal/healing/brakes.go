@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
@@ -32,7 +33,7 @@ func (h *Healer) publish() { h.brakes.Store(h.monitor.Brakes()) }
 
 // Release stops throttling jobs on a worker that a user has put back into service. If gpu is not nil, it does so only
 // for that GPU.
-func (h *Healer) Release(w entropy.WorkerID, gpu *entropy.Device) {
+func (h *Healer) Release(w entropy.WorkerID, gpu *jobs.Device) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if gpu != nil {

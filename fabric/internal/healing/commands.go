@@ -5,13 +5,15 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 )
 
 // Commands lists the action commands that deal with a faulty worker or a stuck job. Each refuses to act unless there is
 // an open alarm about that worker or job.
-var Commands = []string{entropy.CommandMarkSlow, entropy.CommandQuarantineForTenant, entropy.CommandRestartStuck}
+var Commands = []string{analysis.CommandMarkSlow, analysis.CommandQuarantineForTenant, analysis.CommandRestartStuck}
 
 // Register registers the handlers of [Commands] with an executor.
 func (h *Healer) Register(to executor.Registry) {
@@ -26,14 +28,14 @@ func (h *Healer) Register(to executor.Registry) {
 			}
 		}, executor.DryRun(), executor.Repeatable(), args)
 	}
-	handle(entropy.CommandQuarantineForTenant, h.restrict(entropy.RestrictQuarantined),
+	handle(analysis.CommandQuarantineForTenant, h.restrict(jobs.RestrictQuarantined),
 		builtin.Args("keeps a tenant's jobs from a failing worker until it passes a trial", worker, tenant))
-	handle(entropy.CommandMarkSlow, h.restrict(entropy.RestrictSlow), builtin.Args("keeps the last jobs of a tenant's batches from a slow worker", worker, tenant))
-	handle(entropy.CommandRestartStuck, h.restart,
+	handle(analysis.CommandMarkSlow, h.restrict(jobs.RestrictSlow), builtin.Args("keeps the last jobs of a tenant's batches from a slow worker", worker, tenant))
+	handle(analysis.CommandRestartStuck, h.restart,
 		builtin.Args("stops a stuck attempt and queues its job again, if its owner allowed that", "job_id* string", "assignment_id* string"))
 }
 
-func (h *Healer) restrict(kind entropy.RestrictionKind) executor.Handler {
+func (h *Healer) restrict(kind jobs.RestrictionKind) executor.Handler {
 	return func(ctx context.Context, t *executor.Task) (any, error) {
 		var args struct {
 			Worker entropy.WorkerID `json:"worker_id"`
@@ -88,7 +90,7 @@ func (h *Healer) restart(ctx context.Context, t *executor.Task) (any, error) {
 		result["would"] = "restart"
 		return result, nil
 	}
-	if err := h.conf.System.RestartStuck(ctx, args.Job, entropy.RestartStuck{AssignmentID: args.Assignment, Message: why}); err != nil {
+	if err := h.conf.System.RestartStuck(ctx, args.Job, jobs.RestartStuck{AssignmentID: args.Assignment, Message: why}); err != nil {
 		return nil, err
 	}
 	h.count(t)

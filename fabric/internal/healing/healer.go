@@ -14,6 +14,11 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 	"github.com/entropy-fabric/entropy/internal/analysis/peers"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -24,7 +29,7 @@ import (
 type System interface {
 	Restrict(ctx context.Context, w entropy.WorkerID, r entropy.Restriction, isNew bool) error
 	RefundFailure(id entropy.JobID, a entropy.AssignmentID)
-	RestartStuck(ctx context.Context, id entropy.JobID, c entropy.RestartStuck) error
+	RestartStuck(ctx context.Context, id entropy.JobID, c jobs.RestartStuck) error
 }
 
 // Config connects a [Healer] to its control plane.
@@ -102,7 +107,7 @@ func Open(ctx context.Context, j *journal.Journal, file string, log *slog.Logger
 // Connect supplies the healer's dependencies. Call it before [Healer.Run].
 func (h *Healer) Connect(conf Config) { h.conf = conf }
 
-func (h *Healer) follow(batch []entropy.Change) {
+func (h *Healer) follow(batch []core.Change) {
 	now := time.Now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -111,18 +116,18 @@ func (h *Healer) follow(batch []entropy.Change) {
 		case *entropy.Job:
 			before, _ := batch[i].Before.(*entropy.Job)
 			h.monitor.Changed(before, state, now)
-		case *entropy.Worker:
-			if slices.ContainsFunc(batch[i].Events, func(e entropy.Event) bool { return e.Type == entropy.WorkerResumed }) {
+		case *jobs.Worker:
+			if slices.ContainsFunc(batch[i].Events, func(e entropy.Event) bool { return e.Type == jobs.WorkerResumed }) {
 				h.monitor.Resumed(state, now)
 			} else {
 				h.monitor.Worker(state, now)
 			}
-		case *entropy.Enrollment:
+		case *auth.Enrollment:
 			if state.Freed {
 				h.monitor.Removed(state.ID, now)
 			}
 		case *entropy.Policy:
-			if before, ok := batch[i].Before.(*entropy.Policy); ok && state.Remedies == entropy.RemediesOn && before.Remedies != state.Remedies {
+			if before, ok := batch[i].Before.(*entropy.Policy); ok && state.Remedies == service.RemediesOn && before.Remedies != state.Remedies {
 				h.monitor.Repeat(now)
 			}
 		}
@@ -173,7 +178,7 @@ func (h *Healer) Run(ctx context.Context) {
 // detection may begin.
 func (h *Healer) restore(ctx context.Context) time.Time {
 	var events []entropy.Event
-	q := entropy.LedgerFilter{Types: []string{entropy.EntropyDeviation, entropy.EntropyRecovered}, From: time.Now().Add(-alarmMemory), Limit: entropy.MaxIngest}
+	q := entropy.LedgerFilter{Types: []string{analysis.EntropyDeviation, analysis.EntropyRecovered}, From: time.Now().Add(-alarmMemory), Limit: entropy.MaxIngest}
 	for h.conf.Analyzer != nil {
 		page, err := h.conf.Ledger.Events(ctx, q)
 		if err != nil && ctx.Err() == nil {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 const (
@@ -36,26 +38,26 @@ type Keeper struct {
 	interrupted  map[entropy.JobID]*stint // lost or preempted stints whose job has not restarted yet
 	last         int64
 	count        int
-	control      []entropy.Absence
+	control      []jobs.Absence
 	rates        rates
 	past         rates // rates from before the Keeper was created
 
-	loading bool             // Load has not been called yet
-	pending []entropy.Change // changes received before Load
+	loading bool          // Load has not been called yet
+	pending []core.Change // changes received before Load
 	over    map[entropy.AssignmentID]bool
 }
 
 type worker struct {
 	lanes [][]*stint
 	busy  int // lanes[:busy], the first rows of the timeline, are known to have a running job
-	away  []entropy.Absence
+	away  []jobs.Absence
 	boot  string
 
 	joined time.Time // its first registration; zero if unknown
 }
 
 type stint struct {
-	entropy.Stint
+	jobs.Stint
 	worker entropy.WorkerID
 	start  time.Time // start of its latest attempt
 }
@@ -63,38 +65,38 @@ type stint struct {
 // New returns an empty Keeper. It buffers the changes passed to [Keeper.Follow] until [Keeper.Load] is called.
 func New(now func() time.Time) *Keeper {
 	return &Keeper{loading: true, over: map[entropy.AssignmentID]bool{}, now: now, began: now().Truncate(time.Millisecond),
-		completeFrom: now().Add(-entropy.MaxHistory), workers: map[entropy.WorkerID]*worker{}, live: map[entropy.AssignmentID]*stint{},
+		completeFrom: now().Add(-jobs.MaxHistory), workers: map[entropy.WorkerID]*worker{}, live: map[entropy.AssignmentID]*stint{},
 		interrupted: map[entropy.JobID]*stint{}}
 }
 
 // Follow records a committed batch. It does not block.
-func (k *Keeper) Follow(batch []entropy.Change) {
+func (k *Keeper) Follow(batch []core.Change) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := k.now()
 	for i := range batch {
 		k.rates.count(&batch[i], now)
 		if k.loading {
-			k.pending = append(k.pending, entropy.Change{Before: batch[i].Before, State: batch[i].State})
+			k.pending = append(k.pending, core.Change{Before: batch[i].Before, State: batch[i].State})
 			continue
 		}
 		k.follow(&batch[i])
 	}
 }
 
-func (k *Keeper) follow(c *entropy.Change) {
+func (k *Keeper) follow(c *core.Change) {
 	switch state := c.State.(type) {
 	case *entropy.Job:
 		before, _ := c.Before.(*entropy.Job)
 		k.job(before, state)
-	case *entropy.Worker:
+	case *jobs.Worker:
 		k.worker(state)
 	}
 }
 
 // Load initializes the history from earlier jobs, the workers' current states, and the control plane's downtimes
 // (oldest first). It then applies the buffered changes.
-func (k *Keeper) Load(jobs []*entropy.Job, workers []*entropy.Worker, away []entropy.Absence) {
+func (k *Keeper) Load(jobs []*entropy.Job, workers []*jobs.Worker, away []jobs.Absence) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.control = away
@@ -182,7 +184,7 @@ func (k *Keeper) begin(j *entropy.Job, a *entropy.Attempt) {
 	}
 	k.last++
 	s := &stint{worker: a.WorkerID, start: *a.StartedAt,
-		Stint: entropy.Stint{Tenant: j.TenantName(), ID: k.last, Lane: lane, From: *a.StartedAt, Jobs: 1, Job: j.ID, Name: title(j)}}
+		Stint: jobs.Stint{Tenant: j.TenantName(), ID: k.last, Lane: lane, From: *a.StartedAt, Jobs: 1, Job: j.ID, Name: title(j)}}
 	if t := k.interrupted[j.ID]; t != nil {
 		s.After = t.ID
 		delete(k.interrupted, j.ID)
@@ -190,7 +192,7 @@ func (k *Keeper) begin(j *entropy.Job, a *entropy.Attempt) {
 	w.lanes[lane] = append(w.lanes[lane], s)
 	k.live[a.AssignmentID] = s
 	if k.count++; k.count > maxStints {
-		k.forget(k.now().Add(-entropy.MaxHistory))
+		k.forget(k.now().Add(-jobs.MaxHistory))
 	}
 }
 
@@ -220,7 +222,7 @@ func (k *Keeper) end(j *entropy.Job, a *entropy.Attempt) {
 	if s.To.Before(s.From) { // clock skew
 		s.To = &s.From
 	}
-	if a.End == entropy.EndLost || a.End == entropy.EndPreempted {
+	if a.End == entropy.EndLost || a.End == jobs.EndPreempted {
 		k.interrupted[j.ID] = s
 		return
 	}
@@ -252,23 +254,23 @@ func (k *Keeper) of(id entropy.WorkerID) *worker {
 }
 
 // worker records the start or end of a worker's absence.
-func (k *Keeper) worker(e *entropy.Worker) {
+func (k *Keeper) worker(e *jobs.Worker) {
 	w := k.of(e.ID)
 	if e.Version == 1 {
 		w.joined = e.RegisteredAt
 	}
 	open := len(w.away) > 0 && w.away[len(w.away)-1].To == nil
-	switch gone := e.State == entropy.WorkerLost || e.State == entropy.WorkerLeft; {
+	switch gone := e.State == jobs.WorkerLost || e.State == jobs.WorkerLeft; {
 	case gone && !open:
 		at := k.now()
 		if e.LostAt != nil {
 			at = *e.LostAt
 		}
 		reason := ""
-		if e.State == entropy.WorkerLeft {
+		if e.State == jobs.WorkerLeft {
 			reason = "left"
 		}
-		w.away = append(w.away, entropy.Absence{From: at, Reason: reason})
+		w.away = append(w.away, jobs.Absence{From: at, Reason: reason})
 	case !gone && open:
 		a := &w.away[len(w.away)-1]
 		a.To = new(k.now())
@@ -296,7 +298,7 @@ func (k *Keeper) forget(before time.Time) {
 			for n := len(w.lanes); n > 0 && len(w.lanes[n-1]) == 0; n-- {
 				w.lanes = w.lanes[:n-1]
 			}
-			w.away = slices.DeleteFunc(w.away, func(a entropy.Absence) bool { return a.To != nil && a.To.Before(before) })
+			w.away = slices.DeleteFunc(w.away, func(a jobs.Absence) bool { return a.To != nil && a.To.Before(before) })
 			if len(w.lanes) == 0 && len(w.away) == 0 && w.boot == "" {
 				delete(k.workers, id)
 			}
@@ -313,18 +315,18 @@ func (k *Keeper) forget(before time.Time) {
 }
 
 // History returns the history since the given time.
-func (k *Keeper) History(since time.Time) entropy.History {
+func (k *Keeper) History(since time.Time) jobs.History {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := k.now()
-	k.forget(now.Add(-entropy.MaxHistory))
+	k.forget(now.Add(-jobs.MaxHistory))
 	if since.Before(k.completeFrom) {
 		since = k.completeFrom
 	}
-	h := entropy.History{From: since.UTC(), To: now.UTC(), Workers: []entropy.WorkerHistory{}, Control: after(k.control, since)}
+	h := jobs.History{From: since.UTC(), To: now.UTC(), Workers: []jobs.WorkerHistory{}, Control: after(k.control, since)}
 	for _, id := range slices.Sorted(maps.Keys(k.workers)) {
 		w := k.workers[id]
-		out := entropy.WorkerHistory{ID: id, JoinedAt: w.joined, Stints: []entropy.Stint{}, Away: after(w.away, since)}
+		out := jobs.WorkerHistory{ID: id, JoinedAt: w.joined, Stints: []jobs.Stint{}, Away: after(w.away, since)}
 		for _, lane := range w.lanes {
 			for _, s := range lane {
 				if s.To == nil || s.To.After(since) {
@@ -338,8 +340,8 @@ func (k *Keeper) History(since time.Time) entropy.History {
 	return h
 }
 
-func after(list []entropy.Absence, since time.Time) []entropy.Absence {
-	out := []entropy.Absence{}
+func after(list []jobs.Absence, since time.Time) []jobs.Absence {
+	out := []jobs.Absence{}
 	for _, a := range list {
 		if a.To == nil || a.To.After(since) {
 			out = append(out, a)

@@ -7,18 +7,20 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 var day = time.Date(2026, 3, 12, 0, 0, 0, 0, time.UTC)
 
 // run returns a job with one attempt, which may still be running.
-func run(id, worker string, from, to time.Duration, end entropy.AttemptEnd) *entropy.Job {
+func run(id, worker string, from, to time.Duration, end jobs.AttemptEnd) *entropy.Job {
 	j := &entropy.Job{ID: entropy.JobID(id), Spec: entropy.JobSpec{Name: "train"}}
 	return attempt(j, worker, from, to, end)
 }
 
 // attempt returns a copy of j with one more attempt.
-func attempt(j *entropy.Job, worker string, from, to time.Duration, end entropy.AttemptEnd) *entropy.Job {
+func attempt(j *entropy.Job, worker string, from, to time.Duration, end jobs.AttemptEnd) *entropy.Job {
 	c := j.Clone()
 	a := entropy.Attempt{Number: len(c.Attempts) + 1, AssignmentID: entropy.AssignmentID(fmt.Sprint(j.ID, "-", len(c.Attempts)+1)), WorkerID: entropy.WorkerID(worker), StartedAt: new(day.Add(from)), End: end}
 	if end != "" {
@@ -30,10 +32,10 @@ func attempt(j *entropy.Job, worker string, from, to time.Duration, end entropy.
 
 func keeper(now *time.Duration) *Keeper { return New(func() time.Time { return day.Add(*now) }) }
 
-func of(h entropy.History, worker string) entropy.WorkerHistory {
-	i := slices.IndexFunc(h.Workers, func(w entropy.WorkerHistory) bool { return string(w.ID) == worker })
+func of(h jobs.History, worker string) jobs.WorkerHistory {
+	i := slices.IndexFunc(h.Workers, func(w jobs.WorkerHistory) bool { return string(w.ID) == worker })
 	if i < 0 {
-		return entropy.WorkerHistory{}
+		return jobs.WorkerHistory{}
 	}
 	return h.Workers[i]
 }
@@ -43,14 +45,14 @@ func TestTornAndTiedOn(t *testing.T) {
 	now := 10 * time.Hour
 	k := keeper(&now)
 	lost := run("a", "lab-2", time.Hour, 3*time.Hour, entropy.EndLost)
-	k.Follow([]entropy.Change{{Before: lost, State: attempt(lost, "lab-4", 3*time.Hour+time.Minute, 0, "")}}) // arrives before Load
+	k.Follow([]core.Change{{Before: lost, State: attempt(lost, "lab-4", 3*time.Hour+time.Minute, 0, "")}}) // arrives before Load
 	k.Load([]*entropy.Job{lost, run("b", "lab-2", time.Hour, 2*time.Hour, entropy.EndSucceeded)}, nil, nil)
 	h := k.History(day)
 	from, to := of(h, "lab-2"), of(h, "lab-4")
 	if from.Lanes != 2 || len(from.Stints) != 2 || len(to.Stints) != 1 || to.Stints[0].To != nil {
 		t.Fatalf("%+v", h)
 	}
-	if to.Stints[0].After != from.Stints[slices.IndexFunc(from.Stints, func(s entropy.Stint) bool { return s.End == entropy.EndLost })].ID {
+	if to.Stints[0].After != from.Stints[slices.IndexFunc(from.Stints, func(s jobs.Stint) bool { return s.End == entropy.EndLost })].ID {
 		t.Errorf("%+v does not go on from %+v", to, from)
 	}
 }
@@ -65,9 +67,9 @@ func TestBriefJobsAreOneStint(t *testing.T) {
 		id := fmt.Sprint("j", i)
 		begun := run(id, "w", from, 0, "")
 		done := run(id, "w", from, from+90*time.Millisecond, entropy.EndSucceeded)
-		k.Follow([]entropy.Change{{State: begun}})
-		k.Follow([]entropy.Change{{Before: begun, State: done}})
-		k.Follow([]entropy.Change{{Before: done, State: done}}) // an unrelated change to the finished job
+		k.Follow([]core.Change{{State: begun}})
+		k.Follow([]core.Change{{Before: begun, State: done}})
+		k.Follow([]core.Change{{Before: done, State: done}}) // an unrelated change to the finished job
 	}
 	w := of(k.History(day), "w")
 	total := 0
@@ -86,7 +88,7 @@ func TestForgets(t *testing.T) {
 	k.Load(nil, nil, nil)
 	for i := range maxStints + 10_000 {
 		from := time.Duration(i) * time.Second
-		k.Follow([]entropy.Change{{State: run(fmt.Sprint("j", i), fmt.Sprint("w", i%50), from, from+time.Second, entropy.EndFailed)}})
+		k.Follow([]core.Change{{State: run(fmt.Sprint("j", i), fmt.Sprint("w", i%50), from, from+time.Second, jobs.EndFailed)}})
 	}
 	h := k.History(day)
 	n := 0
@@ -101,10 +103,10 @@ func TestForgets(t *testing.T) {
 func TestAbsences(t *testing.T) {
 	now := time.Hour
 	k := keeper(&now)
-	k.Load(nil, []*entropy.Worker{{ID: "w", State: entropy.WorkerAlive, BootID: "1"}}, nil)
-	k.Follow([]entropy.Change{{State: &entropy.Worker{ID: "w", State: entropy.WorkerLost, BootID: "1", LostAt: new(day.Add(time.Hour))}}})
+	k.Load(nil, []*jobs.Worker{{ID: "w", State: jobs.WorkerAlive, BootID: "1"}}, nil)
+	k.Follow([]core.Change{{State: &jobs.Worker{ID: "w", State: jobs.WorkerLost, BootID: "1", LostAt: new(day.Add(time.Hour))}}})
 	now = 2 * time.Hour
-	k.Follow([]entropy.Change{{State: &entropy.Worker{ID: "w", State: entropy.WorkerAlive, BootID: "2"}}})
+	k.Follow([]core.Change{{State: &jobs.Worker{ID: "w", State: jobs.WorkerAlive, BootID: "2"}}})
 	a := of(k.History(day), "w").Away
 	if len(a) != 1 || a[0].To == nil || a[0].To.Sub(a[0].From) != time.Hour || a[0].Reason != "started anew" {
 		t.Errorf("%+v", a)
@@ -114,14 +116,14 @@ func TestAbsences(t *testing.T) {
 func TestRates(t *testing.T) {
 	now := 10 * time.Minute
 	k := keeper(&now)
-	k.Follow([]entropy.Change{{Events: []entropy.Event{{Type: entropy.JobSubmitted}, {Type: entropy.JobFailed}}}})
+	k.Follow([]core.Change{{Events: []entropy.Event{{Type: entropy.JobSubmitted}, {Type: entropy.JobFailed}}}})
 	now = 13 * time.Minute
-	k.Follow([]entropy.Change{{Events: []entropy.Event{{Type: entropy.JobSucceeded}}}})
+	k.Follow([]core.Change{{Events: []entropy.Event{{Type: entropy.JobSucceeded}}}})
 	r := k.Rates()
-	if r["1m"] != (entropy.Rates{Succeeded: 1}) || r["5m"] != (entropy.Rates{Submitted: 1, Succeeded: 1, Failed: 1}) || r["1h"] != r["5m"] {
+	if r["1m"] != (jobs.Rates{Succeeded: 1}) || r["5m"] != (jobs.Rates{Submitted: 1, Succeeded: 1, Failed: 1}) || r["1h"] != r["5m"] {
 		t.Errorf("%+v", r)
 	}
-	if now = 3 * time.Hour; k.Rates()["1h"] != (entropy.Rates{}) {
+	if now = 3 * time.Hour; k.Rates()["1h"] != (jobs.Rates{}) {
 		t.Errorf("%+v", k.Rates())
 	}
 }

@@ -6,10 +6,11 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // RateSource calls f with the job counts in [from, to), in buckets of the given width.
-type RateSource func(ctx context.Context, from, to time.Time, width time.Duration, f func(at time.Time, n entropy.Rates)) error
+type RateSource func(ctx context.Context, from, to time.Time, width time.Duration, f func(at time.Time, n jobs.Rates)) error
 
 // LoadRates loads the rates for the hour before the Keeper was created. Once it has succeeded, further calls do
 // nothing.
@@ -20,7 +21,7 @@ func (k *Keeper) LoadRates(ctx context.Context, source RateSource) error {
 		return nil
 	}
 	var past rates
-	err := source(ctx, k.began.Add(-time.Hour), k.began, slot, func(at time.Time, n entropy.Rates) { add(past.of(at), n) })
+	err := source(ctx, k.began.Add(-time.Hour), k.began, slot, func(at time.Time, n jobs.Rates) { add(past.of(at), n) })
 	if err != nil {
 		return err
 	}
@@ -45,13 +46,13 @@ func (k *Keeper) LoadWorker(id entropy.WorkerID, events []entropy.Event) {
 		}
 		open := len(w.away) > 0 && w.away[len(w.away)-1].To == nil
 		switch {
-		case !open && e.Type == entropy.WorkerWentLost:
-			w.away = append(w.away, entropy.Absence{From: e.TS})
-		case !open && e.Type == entropy.WorkerDeparted:
-			w.away = append(w.away, entropy.Absence{From: e.TS, Reason: "left"})
-		case open && (e.Type == entropy.WorkerRegistered || e.Type == entropy.WorkerReturned):
+		case !open && e.Type == jobs.WorkerWentLost:
+			w.away = append(w.away, jobs.Absence{From: e.TS})
+		case !open && e.Type == jobs.WorkerDeparted:
+			w.away = append(w.away, jobs.Absence{From: e.TS, Reason: "left"})
+		case open && (e.Type == jobs.WorkerRegistered || e.Type == jobs.WorkerReturned):
 			w.away[len(w.away)-1].To = &e.TS
 		}
 	}
-	w.away = slices.DeleteFunc(w.away, func(a entropy.Absence) bool { return a.To != nil && a.To.Before(k.completeFrom) })
+	w.away = slices.DeleteFunc(w.away, func(a jobs.Absence) bool { return a.To != nil && a.To.Before(k.completeFrom) })
 }

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // slot is the width of one bucket. An hour of buckets is kept.
@@ -14,28 +16,28 @@ const (
 
 // rates is a ring buffer that counts the submitted, succeeded, failed and lost jobs of the last hour.
 type rates struct {
-	counts [slots]entropy.Rates
+	counts [slots]jobs.Rates
 	at     [slots]int64 // the absolute slot number that each bucket currently holds
 }
 
 // of returns the counts in the bucket that contains the given time.
-func (r *rates) of(at time.Time) *entropy.Rates {
+func (r *rates) of(at time.Time) *jobs.Rates {
 	n := at.UnixNano() / int64(slot)
 	i := int(n % int64(slots))
 	if r.at[i] != n {
-		r.at[i], r.counts[i] = n, entropy.Rates{}
+		r.at[i], r.counts[i] = n, jobs.Rates{}
 	}
 	return &r.counts[i]
 }
 
-func add(sum *entropy.Rates, x entropy.Rates) {
+func add(sum *jobs.Rates, x jobs.Rates) {
 	sum.Submitted += x.Submitted
 	sum.Succeeded += x.Succeeded
 	sum.Failed += x.Failed
 	sum.Lost += x.Lost
 }
 
-func (r *rates) count(c *entropy.Change, now time.Time) {
+func (r *rates) count(c *core.Change, now time.Time) {
 	x := r.of(now)
 	for k := range c.Events {
 		switch c.Events[k].Type {
@@ -56,13 +58,13 @@ var Windows = map[string]time.Duration{"1m": time.Minute, "5m": 5 * time.Minute,
 
 // Rates returns the job counts for each of the [Windows]. A window may be up to ten seconds longer than its
 // nominal length.
-func (k *Keeper) Rates() map[string]entropy.Rates {
+func (k *Keeper) Rates() map[string]jobs.Rates {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := k.now().UnixNano() / int64(slot)
-	out := make(map[string]entropy.Rates, len(Windows))
+	out := make(map[string]jobs.Rates, len(Windows))
 	for name, d := range Windows {
-		var sum entropy.Rates
+		var sum jobs.Rates
 		for _, r := range []*rates{&k.past, &k.rates} {
 			for i := range r.counts {
 				if age := now - r.at[i]; age >= 0 && age <= int64(d/slot) {

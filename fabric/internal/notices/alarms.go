@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/problems"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -90,7 +92,7 @@ func (n *Notifier) visible(name string, all []problems.Problem) map[string]*prob
 	target, byKey := n.targets[name], make(map[string]*problems.Problem)
 	for i := range all {
 		p := &all[i]
-		itself := p.Key == alarms.Key(entropy.Alarm{Kind: alarms.TargetFailing, Subject: name})
+		itself := p.Key == alarms.Key(service.Alarm{Kind: alarms.TargetFailing, Subject: name})
 		if to := alarms.TraitsOf(p.Kind).Audience; to != alarms.Operators && to != alarms.Tenant || !target.Serves(p.Tenant) || itself {
 			continue
 		}
@@ -121,7 +123,7 @@ func (n *Notifier) update(ctx context.Context, name string, list *problems.Snaps
 		case e.Kind == alarms.Stuck:
 			n.followJob(ctx, name, e, now)
 		case e.Kind == alarms.Lost && !e.Absent.IsZero():
-			if slices.ContainsFunc(list.Workers, func(w entropy.WorkerInfo) bool { return string(w.ID) == e.Worker && w.State != entropy.WorkerLeft }) {
+			if slices.ContainsFunc(list.Workers, func(w entropy.WorkerInfo) bool { return string(w.ID) == e.Worker && w.State != jobs.WorkerLeft }) {
 				t.end(e, "", "it is back")
 			} else if list.WorkersErr == nil {
 				t.end(e, "", "it has left or was removed")

@@ -13,6 +13,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
@@ -25,7 +28,7 @@ const afterEnd = relapse + time.Minute
 func (l *lab) raiseKind(kind string) {
 	switch {
 	case kind == alarms.Lost:
-		l.setWorker(entropy.WorkerLost)
+		l.setWorker(jobs.WorkerLost)
 	case kind == alarms.Never:
 		l.change(func() { l.never, l.job = true, entropy.Job{ID: "j", Spec: entropy.JobSpec{Notify: "ops"}} })
 	case kind == alarms.Anomaly:
@@ -107,9 +110,9 @@ func TestAWorkerThatComesAndGoesSendsTwoMessages(t *testing.T) {
 			late := ofJobs(name, "missing")
 			late.tags["worker"] = "w"
 			l.raise(late)
-			l.setWorker(entropy.WorkerLost)
+			l.setWorker(jobs.WorkerLost)
 			pass(2 * time.Minute)
-			l.setWorker(entropy.WorkerAlive)
+			l.setWorker(jobs.WorkerAlive)
 			l.end("came", late)
 			pass(2 * time.Minute)
 		}
@@ -120,7 +123,7 @@ func TestAWorkerThatComesAndGoesSendsTwoMessages(t *testing.T) {
 
 func TestALostWorkerHidesNoLaterAnomaly(t *testing.T) {
 	inRunningLab(t, func(l *lab, pass func(time.Duration)) {
-		l.setWorker(entropy.WorkerLost)
+		l.setWorker(jobs.WorkerLost)
 		l.raise(ofJobs("early", "outcome"))
 		pass(afterEnd)
 		l.raise(ofJobs("a", "outcome"), ofJobs("b", "outcome"))
@@ -131,17 +134,17 @@ func TestALostWorkerHidesNoLaterAnomaly(t *testing.T) {
 
 func TestExpectedAndMutedLossesWait(t *testing.T) {
 	inRunningLab(t, func(l *lab, pass func(time.Duration)) {
-		l.setWorker(entropy.WorkerLost, noon.AddDate(0, 0, -3), noon) // a laptop
+		l.setWorker(jobs.WorkerLost, noon.AddDate(0, 0, -3), noon) // a laptop
 		pass(time.Minute)
-		_, err := l.watch.Mute(l.t.Context(), entropy.EntropyMute{Entity: "worker:w", From: noon, Until: noon.Add(2 * day)})
+		_, err := l.watch.Mute(l.t.Context(), analysis.EntropyMute{Entity: "worker:w", From: noon, Until: noon.Add(2 * day)})
 		l.must(err)
-		l.setWorker(entropy.WorkerLost)
+		l.setWorker(jobs.WorkerLost)
 		pass(time.Minute)
 		l.want()
 		l.skip(2 * day)
 		l.want("Alarm: worker w is lost")
 		l.skip(200 * day)
-		l.setWorker(entropy.WorkerLeft)
+		l.setWorker(jobs.WorkerLeft)
 		pass(time.Minute)
 		l.want("Alarm", "Resolved: worker w was lost: it has left or was removed")
 	})
@@ -149,7 +152,7 @@ func TestExpectedAndMutedLossesWait(t *testing.T) {
 
 func TestAJobThatHangsInEachAttemptSendsTwoMessages(t *testing.T) {
 	inRunningLab(t, func(l *lab, pass func(time.Duration)) {
-		stuck := peer(entropy.ChannelStuck, "a")
+		stuck := peer(analysis.ChannelStuck, "a")
 		stuck.tags["restart"], stuck.tags["job"], stuck.tags["outcome"] = "true", "7 (train)", "it was stopped"
 		for range 3 {
 			l.raise(stuck)
@@ -165,12 +168,12 @@ func TestAJobThatHangsInEachAttemptSendsTwoMessages(t *testing.T) {
 func TestAQuietJobIsNotAlsoReportedAsStuck(t *testing.T) {
 	for quiet, want := range map[time.Duration][]string{2 * time.Hour: {"quiet"}, time.Second: {"quiet", "is stuck"}} {
 		inLab(t, func(l *lab) {
-			l.job = entropy.Job{Spec: entropy.JobSpec{Notify: "ops"}, Lease: &entropy.Lease{AssignmentID: "a"},
-				Activity: &entropy.Activity{Total: &entropy.Sample{Quiet: new(entropy.Duration(quiet))}}}
+			l.job = entropy.Job{Spec: entropy.JobSpec{Notify: "ops"}, Lease: &jobs.Lease{AssignmentID: "a"},
+				Activity: &jobs.Activity{Total: &jobs.Sample{Quiet: new(entropy.Duration(quiet))}}}
 			l.start()
-			l.must(l.n.Tell(t.Context(), &l.job, entropy.JobNotice{Kind: noticeQuiet}))
+			l.must(l.n.Tell(t.Context(), &l.job, jobs.JobNotice{Kind: noticeQuiet}))
 			l.pass(time.Minute)
-			l.raise(finding{entity: "jobs:train", step: "started", channel: "missing", id: "job/j"}, peer(entropy.ChannelStuck, "a"))
+			l.raise(finding{entity: "jobs:train", step: "started", channel: "missing", id: "job/j"}, peer(analysis.ChannelStuck, "a"))
 			l.pass(2 * time.Minute)
 			l.want(want...)
 		})
@@ -301,7 +304,7 @@ func TestReminders(t *testing.T) {
 	inLab(t, func(l *lab) {
 		l.targets["ops"], l.dismissed = notify.Target{Alarms: true, Remind: entropy.Duration(time.Minute)}, true
 		l.start()
-		l.setWorker(entropy.WorkerLost)
+		l.setWorker(jobs.WorkerLost)
 		l.pass(afterEnd)
 		l.want("Alarm")
 	})
@@ -309,7 +312,7 @@ func TestReminders(t *testing.T) {
 
 func TestAlarmsOfTheStatusRepeatAndEnd(t *testing.T) {
 	inRunningLab(t, func(l *lab, pass func(time.Duration)) {
-		gpus := []entropy.Alarm{alarms.New(alarms.GPUMissing, "w", "w lacks a GPU"), alarms.New(alarms.GPUMissing, "x", "x lacks a GPU")}
+		gpus := []service.Alarm{alarms.New(alarms.GPUMissing, "w", "w lacks a GPU"), alarms.New(alarms.GPUMissing, "x", "x lacks a GPU")}
 		l.setStatus(append(gpus, alarms.New(alarms.SinkBehind, "bus", "the bus is behind"))...)
 		pass(time.Minute)
 		l.setStatus(append(gpus, alarms.New(alarms.SinkBehind, "bus", "events wait"))...)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -61,7 +62,7 @@ func (m *mailboxes) sendMerged(ctx context.Context, to address, letters []*lette
 		ids, texts = append(ids, l.task.ActionID()), append(texts, l.summary)
 	}
 	slices.Sort(ids)
-	task := &executor.Task{Order: entropy.ActionOrder{ActionID: (&message{cause: strings.Join(ids, " ")}).id()}, Log: letters[0].task.Log}
+	task := &executor.Task{Order: actions.ActionOrder{ActionID: (&message{cause: strings.Join(ids, " ")}).id()}, Log: letters[0].task.Log}
 	task.Order.Attempt = slices.MaxFunc(letters, func(a, b *letter) int { return a.task.Order.Attempt - b.task.Order.Attempt }).task.Order.Attempt
 	text := fmt.Sprintf("[%d messages] %s", len(letters), strings.Join(texts, "\n\n"))
 	if !to.alarms {

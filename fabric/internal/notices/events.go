@@ -9,6 +9,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/problems"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
@@ -30,7 +33,7 @@ func (n *Notifier) readNews(ctx context.Context, through uint64, now time.Time) 
 	x := news{row: n.row}
 	last, err := n.conf.Ledger.Last(ctx)
 	for i := 0; err == nil && x.row < min(last, through) && i < maxPages; i++ {
-		var page entropy.LedgerPage
+		var page analysis.LedgerPage
 		if page, err = n.conf.Ledger.Events(ctx, entropy.LedgerFilter{After: x.row, Types: newsTypes, Limit: entropy.MaxIngest}); err != nil {
 			break
 		}
@@ -44,16 +47,16 @@ func (n *Notifier) readNews(ctx context.Context, through uint64, now time.Time) 
 	return x, err
 }
 
-var newsTypes = []string{entropy.EntropyDeviation, entropy.EntropyRecovered, entropy.WorkerRestricted, entropy.WorkerResumed, entropy.FailoverCompleted}
+var newsTypes = []string{analysis.EntropyDeviation, analysis.EntropyRecovered, jobs.WorkerRestricted, jobs.WorkerResumed, service.FailoverCompleted}
 
-func (x *news) add(row *entropy.LedgerEntry, now time.Time) {
+func (x *news) add(row *analysis.LedgerEntry, now time.Time) {
 	var e entropy.Event
 	if json.Unmarshal(row.Event, &e) != nil || e.Source.System != "entropy" {
 		return
 	}
 	recent := now.Sub(imports.Known(&e, e.TS)) <= incident.MaxAge
-	if e.Type != entropy.EntropyDeviation {
-		if recent || e.Type == entropy.EntropyRecovered {
+	if e.Type != analysis.EntropyDeviation {
+		if recent || e.Type == analysis.EntropyRecovered {
 			x.events = append(x.events, e)
 		}
 		return
@@ -70,24 +73,24 @@ func (n *Notifier) applyEvent(ctx context.Context, target string, e *entropy.Eve
 	t, to := n.told[target], n.targets[target]
 	_, worker := entropy.SplitEntity(e.EntityID)
 	switch e.Type {
-	case entropy.EntropyRecovered:
+	case analysis.EntropyRecovered:
 		t.applyEnd(e, to.Serves, now)
-	case entropy.WorkerResumed:
+	case jobs.WorkerResumed:
 		t.settle(worker, now)
-	case entropy.FailoverCompleted:
-		var f entropy.FailoverAttrs
+	case service.FailoverCompleted:
+		var f service.FailoverAttrs
 		if json.Unmarshal(e.Attrs, &f) == nil && to.Serves("") {
 			text := fmt.Sprintf("Failover: the control plane on %s has taken over from %s: %s", f.To, cmp.Or(f.From, "the old one"), f.Cause)
 			return n.requestAlarm(ctx, target, e.EntityID, oneLine(text, maxAlarm), map[string]string{"kind": "failover", "from": f.From, "to": f.To, "cause": f.Cause})
 		}
-	case entropy.WorkerRestricted:
-		w, err := entropy.DecodeWorkerEvent(*e)
+	case jobs.WorkerRestricted:
+		w, err := jobs.DecodeWorkerEvent(*e)
 		r := w.Attrs.Restriction
 		if err != nil || r == nil || r.Until.After(r.Since.Add(r.Pause.D())) || r.Probation < r.Trials || !to.Serves(r.Tenant) {
 			break // a trial job only updates a restriction
 		}
 		channel := entropy.ChannelFailing
-		if r.Kind == entropy.RestrictSlow {
+		if r.Kind == jobs.RestrictSlow {
 			channel = entropy.ChannelSlow
 		}
 		if key, _ := problems.Key(e.EntityID, "", channel, "", ""); t.Entries[key] == nil { // otherwise the alarm covers its remedy
@@ -105,12 +108,12 @@ var outcomes = map[string]string{analyzer.EndedNormal: "it is back to normal", a
 
 // applyEnd notes the outcome of a problem. A correction finds the ends of earlier anomalies again, which do not count.
 func (t *table) applyEnd(event *entropy.Event, serves func(tenant string) bool, now time.Time) {
-	var r entropy.RecoveredAttrs
+	var r analysis.RecoveredAttrs
 	if json.Unmarshal(event.Attrs, &r) != nil {
 		return
 	}
 	tenant := ""
-	if entropy.IsPeerChannel(r.Channel) {
+	if analysis.IsPeerChannel(r.Channel) {
 		tenant = event.Tags["tenant"]
 	}
 	for _, direction := range []string{"", "faster"} { // an end does not repeat the direction

@@ -7,7 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
@@ -46,10 +47,10 @@ func (f failure) current(now time.Time) bool { return now.Sub(f.last) < 2*delive
 
 // Alarms returns an alarm for each notification target that keeps failing, among those that the caller may use. A
 // caller who is confined to a tenant does not see the error text, which may reveal a recipient.
-func (n *Notifier) Alarms(ctx context.Context) (all []entropy.Alarm) {
+func (n *Notifier) Alarms(ctx context.Context) (all []service.Alarm) {
 	n.failing.mu.Lock()
 	defer n.failing.mu.Unlock()
-	within := entropy.PrincipalFrom(ctx).Within()
+	within := core.PrincipalFrom(ctx).Within()
 	for _, name := range slices.Sorted(maps.Keys(n.failing.byTarget)) {
 		f, t := n.failing.byTarget[name], n.targets[name]
 		if f.last.Sub(f.first) < failingAfter || !f.current(time.Now()) || within != "" && !t.Serves(within) {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -43,7 +45,7 @@ func reported(j *entropy.Job) entropy.JobID {
 	return j.ID
 }
 
-func (n *Notifier) follow(batch []entropy.Change) {
+func (n *Notifier) follow(batch []core.Change) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for i := range batch {
@@ -58,7 +60,7 @@ func (n *Notifier) follow(batch []entropy.Change) {
 			if state.State.Terminal() && (before == nil || !before.State.Terminal()) {
 				id, n.dirty = reported(state), true
 			}
-		case *entropy.Array: // an array can also end when its uncreated members are canceled
+		case *jobs.Array: // an array can also end when its uncreated members are canceled
 			if state.Spec.Notify != "" {
 				id = state.ID
 			}
@@ -154,7 +156,7 @@ func (n *Notifier) reportDue(ctx context.Context, save bool) (err error) {
 // wanted reports whether a job or array has ended with an outcome for which it requests a notification.
 func wanted(j *entropy.Job) bool {
 	failed := j.State == entropy.Failed || j.Array != nil && j.Array.States[entropy.Failed] > 0
-	return j.Spec.Notify != "" && j.State.Terminal() && (failed || j.Spec.NotifyOn != entropy.NotifyOnFail)
+	return j.Spec.Notify != "" && j.State.Terminal() && (failed || j.Spec.NotifyOn != jobs.NotifyOnFail)
 }
 
 func (n *Notifier) report(ctx context.Context, r dueReport) error {
@@ -172,5 +174,5 @@ func (n *Notifier) report(ctx context.Context, r dueReport) error {
 		return n.reportStop(ctx, j)
 	}
 	return n.request(ctx, &message{command: CommandJob, cause: fmt.Sprint(id, " ", j.CreatedAt.UnixMilli(), " ", j.FinishedAt.UnixMilli()),
-		entity: entropy.Entity(entropy.KindJob, string(id)), tenant: j.TenantName(), args: map[string]any{"job_id": id}})
+		entity: core.Entity(entropy.KindJob, string(id)), tenant: j.TenantName(), args: map[string]any{"job_id": id}})
 }

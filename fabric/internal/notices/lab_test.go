@@ -17,6 +17,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
 	"github.com/entropy-fabric/entropy/fabric/internal/problems"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
@@ -31,7 +34,7 @@ const day = 24 * time.Hour
 type sent struct {
 	To, Text string
 	Fields   map[string]string
-	Notice   *entropy.JobNotice
+	Notice   *jobs.JobNotice
 	at       time.Time
 }
 
@@ -47,7 +50,7 @@ type lab struct {
 	stop    func()
 
 	mu        sync.Mutex
-	status    []entropy.Alarm
+	status    []service.Alarm
 	workers   []entropy.WorkerInfo
 	job       entropy.Job // the only job
 	never     bool        // it can never run
@@ -159,11 +162,11 @@ func (l *lab) change(f func()) {
 	f()
 }
 
-func (l *lab) setStatus(all ...entropy.Alarm) { l.change(func() { l.status = all }) }
+func (l *lab) setStatus(all ...service.Alarm) { l.change(func() { l.status = all }) }
 
-func (l *lab) setWorker(state entropy.WorkerState, returns ...time.Time) {
+func (l *lab) setWorker(state jobs.WorkerState, returns ...time.Time) {
 	l.change(func() {
-		l.workers = []entropy.WorkerInfo{{Worker: entropy.Worker{ID: "w", State: state, LostAt: new(time.Now()), Returns: returns}}}
+		l.workers = []entropy.WorkerInfo{{Worker: jobs.Worker{ID: "w", State: state, LostAt: new(time.Now()), Returns: returns}}}
 	})
 }
 
@@ -172,8 +175,8 @@ func (l *lab) Workers(context.Context) (all []entropy.WorkerInfo, _ error) {
 	return all, nil
 }
 
-func (l *lab) waiting(context.Context) (all []entropy.Waiting, _ error) {
-	l.change(func() { all = []entropy.Waiting{{Never: l.never, Job: l.job.ID, Jobs: 1}} })
+func (l *lab) waiting(context.Context) (all []jobs.Waiting, _ error) {
+	l.change(func() { all = []jobs.Waiting{{Never: l.never, Job: l.job.ID, Jobs: 1}} })
 	return all, nil
 }
 
@@ -250,7 +253,7 @@ type finding struct {
 // peer returns an alarm about worker w, or about job j on it.
 func peer(channel, tenant string) finding {
 	f := finding{entity: "worker:w", step: "attempt@" + tenant, channel: channel, tags: map[string]string{"tenant": tenant, "worker": "w", "channel": channel}}
-	if channel == entropy.ChannelStuck {
+	if channel == analysis.ChannelStuck {
 		f.entity = "job:j"
 	}
 	return f
@@ -276,15 +279,15 @@ func (l *lab) record(all []finding, typ string, attrs func(finding) any) {
 
 func (l *lab) raise(all ...finding) {
 	l.t.Helper()
-	l.record(all, entropy.EntropyDeviation, func(f finding) any {
-		return entropy.DeviationAttrs{Step: cmp.Or(f.step, "delivery"), Channel: f.channel, Direction: f.direction, Bounded: true,
-			At: time.Now().Add(-f.age), Window: entropy.TimeWindow{From: noon.Add(-f.age)}, Size: f.size, Why: []string{fmt.Sprint("size ", f.size)}}
+	l.record(all, analysis.EntropyDeviation, func(f finding) any {
+		return analysis.DeviationAttrs{Step: cmp.Or(f.step, "delivery"), Channel: f.channel, Direction: f.direction, Bounded: true,
+			At: time.Now().Add(-f.age), Window: analysis.TimeWindow{From: noon.Add(-f.age)}, Size: f.size, Why: []string{fmt.Sprint("size ", f.size)}}
 	})
 }
 
 func (l *lab) end(how string, all ...finding) {
 	l.t.Helper()
-	l.record(all, entropy.EntropyRecovered, func(f finding) any {
-		return entropy.RecoveredAttrs{Step: cmp.Or(f.step, "delivery"), Channel: f.channel, At: time.Now(), From: noon.Add(-f.age), How: how}
+	l.record(all, analysis.EntropyRecovered, func(f finding) any {
+		return analysis.RecoveredAttrs{Step: cmp.Or(f.step, "delivery"), Channel: f.channel, At: time.Now(), From: noon.Add(-f.age), How: how}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
 )
@@ -30,7 +31,7 @@ func burst(t *testing.T, target notify.Target, alarms bool, outcome error) (text
 		}
 		var all sync.WaitGroup
 		for i := range 400 {
-			l := &letter{task: &executor.Task{Order: entropy.ActionOrder{ActionID: entropy.ActionID(fmt.Sprint(i))}}, state: "succeeded", summary: fmt.Sprintf("Job %d has ended", i),
+			l := &letter{task: &executor.Task{Order: actions.ActionOrder{ActionID: entropy.ActionID(fmt.Sprint(i))}}, state: "succeeded", summary: fmt.Sprintf("Job %d has ended", i),
 				compose: func(context.Context) (string, map[string]any, error) { return "its output", nil, nil }}
 			if i == 399 {
 				l.state = "failed"

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/pages"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -53,7 +54,7 @@ func (n *Notifier) tellNever(ctx context.Context) error {
 		}
 		x, err := n.conf.Service.Explain(ctx, j.ID)
 		if err == nil && x.Never {
-			err = n.Tell(ctx, j, entropy.JobNotice{Kind: alarms.Never, Text: "it can never run on the cluster as it is now: " + x.Summary})
+			err = n.Tell(ctx, j, jobs.JobNotice{Kind: alarms.Never, Text: "it can never run on the cluster as it is now: " + x.Summary})
 		}
 		if err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound {
 			return err

@@ -20,6 +20,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
@@ -40,7 +43,7 @@ var Commands = []string{CommandAlarm, CommandJob}
 
 // principal is the identity that requests notifications. It does not have the producer role, because a producer token
 // could then take the same name and impersonate it.
-var principal = entropy.Principal{Role: entropy.RoleAdmin, Name: "notifier"}
+var principal = core.Principal{Role: core.RoleAdmin, Name: "notifier"}
 
 // Ledger is the subset of the ledger that a [Notifier] uses.
 type Ledger interface {
@@ -163,7 +166,7 @@ func (n *Notifier) Check(ctx context.Context, spec *entropy.JobSpec) error {
 
 // targetOf returns the name of the target that delivers a spec's notification.
 func (n *Notifier) targetOf(ctx context.Context, spec *entropy.JobSpec) (string, error) {
-	tenant := cmp.Or(spec.Tenant, entropy.PrincipalFrom(ctx).Within(), entropy.DefaultTenant)
+	tenant := cmp.Or(spec.Tenant, core.PrincipalFrom(ctx).Within(), jobs.DefaultTenant)
 	var names, domains []string
 	var mailer string
 	for _, name := range slices.Sorted(maps.Keys(n.targets)) {
@@ -202,7 +205,7 @@ func (n *Notifier) targetOf(ctx context.Context, spec *entropy.JobSpec) (string,
 
 // Run requests messages until ctx ends.
 func (n *Notifier) Run(ctx context.Context) {
-	ctx = entropy.WithPrincipal(ctx, principal)
+	ctx = core.WithPrincipal(ctx, principal)
 	var all sync.WaitGroup
 	defer all.Wait()
 	defer n.stopMail()
@@ -217,8 +220,8 @@ func (n *Notifier) Run(ctx context.Context) {
 }
 
 // delivery is the action spec for messages: each is retried for about eight hours, and may be queued for up to a day.
-var delivery = entropy.ActionSpec{TTL: 24 * 3600, Timeout: 24 * 3600, Heartbeat: 120,
-	Retry: entropy.ActionRetry{Max: 20, Initial: entropy.Duration(2 * time.Second), Cap: entropy.Duration(time.Hour)}}
+var delivery = actions.ActionSpec{TTL: 24 * 3600, Timeout: 24 * 3600, Heartbeat: 120,
+	Retry: actions.ActionRetry{Max: 20, Initial: entropy.Duration(2 * time.Second), Cap: entropy.Duration(time.Hour)}}
 
 // message describes the action that sends one notification.
 type message struct {
@@ -239,7 +242,7 @@ func (n *Notifier) request(ctx context.Context, m *message) (err error) {
 	}
 	spec := delivery
 	spec.Command = m.command
-	e := entropy.Event{ID: string(m.id()), TS: time.Now().UTC(), Type: entropy.ActionRequestedType, EntityID: m.entity, Source: entropy.Source{System: "entropy"}}
+	e := entropy.Event{ID: string(m.id()), TS: time.Now().UTC(), Type: actions.ActionRequestedType, EntityID: m.entity, Source: entropy.Source{System: "entropy"}}
 	if m.tenant != "" {
 		e.Tags = map[string]string{"tenant": m.tenant}
 	}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -33,14 +35,14 @@ func (n *Notifier) reportOutage(ctx context.Context, o *outage, cause error) {
 	}
 	text, kind := "Resolved: the control plane records changes again", string(resolved)
 	if e := entropy.AsError(cause); e != nil {
-		text, kind = oneLine("Alarm: "+alarms.Line(entropy.Alarm{Text: e.Message, Hint: e.Hint}), maxAlarm), "outage"
+		text, kind = oneLine("Alarm: "+alarms.Line(service.Alarm{Text: e.Message, Hint: e.Hint}), maxAlarm), "outage"
 	}
 	for name, t := range n.targets {
 		if !t.Alarms || !t.Serves("") || o.told[name] == (cause != nil) {
 			continue
 		}
 		m := message{command: CommandAlarm, cause: name + "\x00" + o.id + kind}
-		task := &executor.Task{Order: entropy.ActionOrder{ActionID: m.id()}, Log: n.conf.Logger}
+		task := &executor.Task{Order: actions.ActionOrder{ActionID: m.id()}, Log: n.conf.Logger}
 		limited, cancel := context.WithTimeout(ctx, time.Minute) // do not delay the other targets
 		_, err := n.sender.Send(limited, task, name, text, map[string]any{"kind": kind})
 		cancel()

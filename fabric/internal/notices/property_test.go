@@ -16,6 +16,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -33,11 +35,11 @@ func (l *lab) importEvents(replaces int64, events ...entropy.Event) int64 {
 	begun, err := store.BeginImport(ctx, analysis.ImportSpec{File: "export.jsonl", Replaces: replaces})
 	l.must(err)
 	for part := range slices.Chunk(events, entropy.MaxIngest) {
-		var obs []entropy.Observation
+		var obs []analysis.Observation
 		for _, e := range part {
 			body, err := json.Marshal(&e)
 			l.must(err)
-			obs = append(obs, entropy.Observation{Event: e, Body: body, Origin: "http:admin"})
+			obs = append(obs, analysis.Observation{Event: e, Body: body, Origin: "http:admin"})
 		}
 		_, _, err = store.RecordImport(ctx, begun.ID, time.Now(), obs, nil)
 		l.must(err)
@@ -122,7 +124,7 @@ func (s *story) step() {
 	case 0, 1:
 		s.correct(entity)
 	case 2:
-		m, err := s.watch.Mute(ctx, entropy.EntropyMute{Entity: entity, From: time.Now(), Until: time.Now().Add(time.Duration(1+s.rand.IntN(90)) * time.Minute)})
+		m, err := s.watch.Mute(ctx, analysis.EntropyMute{Entity: entity, From: time.Now(), Until: time.Now().Add(time.Duration(1+s.rand.IntN(90)) * time.Minute)})
 		s.must(err)
 		s.mutes = append(s.mutes, m.ID)
 	case 3:
@@ -141,8 +143,8 @@ func (s *story) step() {
 		s.targets[fmt.Sprint("new", len(s.targets)%4)] = notify.Target{Alarms: true, Remind: entropy.Duration(20 * time.Minute)}
 		s.start()
 	case 7:
-		s.setWorker([]entropy.WorkerState{entropy.WorkerLost, entropy.WorkerAlive}[s.rand.IntN(2)])
-		s.setStatus([]entropy.Alarm{alarms.New(alarms.DiskLow, "", "little space")}[:s.rand.IntN(2)]...)
+		s.setWorker([]jobs.WorkerState{jobs.WorkerLost, jobs.WorkerAlive}[s.rand.IntN(2)])
+		s.setStatus([]service.Alarm{alarms.New(alarms.DiskLow, "", "little space")}[:s.rand.IntN(2)]...)
 	default:
 		s.failing[entity] = !s.failing[entity]
 		s.export()
@@ -195,12 +197,12 @@ func (s *story) open() map[string]bool {
 	open := make(map[string]bool)
 	for _, d := range all {
 		if key := name(d.EntityID, d.Step, d.Channel, d.CaseID()); d.Bounded {
-			muted := d.Muted || slices.ContainsFunc(mutes, func(m entropy.EntropyMute) bool { return m.Covers(d.EntityID, d.Step, time.Now()) })
+			muted := d.Muted || slices.ContainsFunc(mutes, func(m analysis.EntropyMute) bool { return m.Covers(d.EntityID, d.Step, time.Now()) })
 			before, listed := open[key]
 			open[key] = muted && (before || !listed)
 		}
 	}
-	if len(s.workers) > 0 && s.workers[0].State == entropy.WorkerLost {
+	if len(s.workers) > 0 && s.workers[0].State == jobs.WorkerLost {
 		open["worker w"] = false
 	}
 	if len(s.status) > 0 {

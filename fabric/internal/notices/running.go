@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
@@ -13,13 +16,13 @@ import (
 // Tell requests a message about a job that has not ended. Each kind of notice is sent once for an attempt, or once for a whole
 // array. A "stuck" or "never" notice is sent only once per job. A target that subscribes to alarms gets the alarm about a
 // stuck job instead.
-func (n *Notifier) Tell(ctx context.Context, j *entropy.Job, notice entropy.JobNotice) error {
-	ctx = entropy.WithPrincipal(ctx, principal)
-	if n.sender == nil || notice.Kind == entropy.ChannelStuck && (n.told[j.Spec.Notify] != nil || n.knowsOfHang(ctx, j.Spec.Notify, j.ID, time.Now())) {
+func (n *Notifier) Tell(ctx context.Context, j *entropy.Job, notice jobs.JobNotice) error {
+	ctx = core.WithPrincipal(ctx, principal)
+	if n.sender == nil || notice.Kind == analysis.ChannelStuck && (n.told[j.Spec.Notify] != nil || n.knowsOfHang(ctx, j.Spec.Notify, j.ID, time.Now())) {
 		return nil
 	}
 	cause := fmt.Sprint(j.ID, " ", j.CreatedAt.UnixMilli())
-	if notice.Kind != entropy.ChannelStuck && notice.Kind != alarms.Never {
+	if notice.Kind != analysis.ChannelStuck && notice.Kind != alarms.Never {
 		cause = string(j.Lease.AssignmentID)
 	}
 	if m := j.Spec.Array; m != nil {
@@ -33,7 +36,7 @@ func (n *Notifier) Tell(ctx context.Context, j *entropy.Job, notice entropy.JobN
 		cause = fmt.Sprint(array.ID, " ", array.CreatedAt.UnixMilli())
 	}
 	return n.request(ctx, &message{command: CommandJob, cause: notice.Kind + " " + cause,
-		entity: entropy.Entity(entropy.KindJob, string(j.ID)), tenant: j.TenantName(), args: map[string]any{"job_id": j.ID, "notice": notice}})
+		entity: core.Entity(entropy.KindJob, string(j.ID)), tenant: j.TenantName(), args: map[string]any{"job_id": j.ID, "notice": notice}})
 }
 
 // noticeQuiet is the kind of the notice about a running job that shows no activity.
@@ -51,7 +54,7 @@ func (n *Notifier) knowsOfHang(ctx context.Context, target string, id entropy.Jo
 	return err == nil && quiet != nil && now.Sub(told.CreatedAt) <= quiet.D()
 }
 
-func noticeLetter(t *executor.Task, j *entropy.Job, notice *entropy.JobNotice) *letter {
+func noticeLetter(t *executor.Task, j *entropy.Job, notice *jobs.JobNotice) *letter {
 	summary := "Job " + jobName(j) + ": " + oneLine(notice.Text, maxCause)
 	text := summary + "\n"
 	if j.Spec.Array != nil {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/fabric/internal/problems"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
@@ -115,12 +117,12 @@ func (x *oldIncident) problem() problems.Problem {
 	first := &x.Alarms[0]
 	v, f := &first.Value, first.Value.Fields
 	if v.Kind == "lost" {
-		return problems.OfLoss(&entropy.WorkerInfo{Worker: entropy.Worker{ID: entropy.WorkerID(f["worker"]), LostAt: &x.Began}}, x.Began)
+		return problems.OfLoss(&entropy.WorkerInfo{Worker: jobs.Worker{ID: entropy.WorkerID(f["worker"]), LostAt: &x.Began}}, x.Began)
 	}
 	a := incident.Alarm{EventTags: map[string]string{"tenant": v.Tenant, "worker": f["worker"]}}
-	a.EntityID, a.Step, a.Channel = cmp.Or(f["entity"], entropy.Entity(entropy.KindWorker, f["worker"])), f["step"], cmp.Or(f["channel"], v.Kind)
+	a.EntityID, a.Step, a.Channel = cmp.Or(f["entity"], core.Entity(core.KindWorker, f["worker"])), f["step"], cmp.Or(f["channel"], v.Kind)
 	if id := f["job_id"]; id != "" {
-		a.EntityID = entropy.Entity(entropy.KindJob, id)
+		a.EntityID = core.Entity(entropy.KindJob, id)
 	}
 	// The ID of a lasting anomaly is its quoted entity and step, its channel, and then its correlation ID and start time.
 	if rest, ok := strings.CutPrefix(first.ID, fmt.Sprintf("%q %q missing ", a.EntityID, a.Step)); ok {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
@@ -26,7 +28,7 @@ func firstFailure(j *entropy.Job) time.Time {
 	at := j.CreatedAt
 	for i := range j.Attempts {
 		if t := &j.Attempts[i]; t.EndedAt != nil {
-			if at = *t.EndedAt; t.Counted == entropy.CountFailure {
+			if at = *t.EndedAt; t.Counted == jobs.CountFailure {
 				break
 			}
 		}
@@ -57,8 +59,8 @@ func (n *Notifier) reportStop(ctx context.Context, array *entropy.Job) error {
 		return nil
 	}
 	return n.request(ctx, &message{command: CommandJob, cause: fmt.Sprint(stateHeld, " ", array.ID, " ", firstFailure(first).UnixMilli()),
-		entity: entropy.Entity(entropy.KindJob, string(array.ID)), tenant: array.TenantName(),
-		args: map[string]any{"job_id": first.ID, "notice": entropy.JobNotice{Kind: stateHeld}}})
+		entity: core.Entity(entropy.KindJob, string(array.ID)), tenant: array.TenantName(),
+		args: map[string]any{"job_id": first.ID, "notice": jobs.JobNotice{Kind: stateHeld}}})
 }
 
 // sendStop sends the message about a stopped array, with one failing member as the example.

@@ -10,6 +10,8 @@ import (
 	"unicode"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 	"github.com/entropy-fabric/entropy/internal/format/jobnotes"
@@ -30,8 +32,8 @@ const (
 // request can redirect the job's output.
 func (n *Notifier) sendJob(ctx context.Context, t *executor.Task) (any, error) {
 	var args struct {
-		Job    entropy.JobID      `json:"job_id"`
-		Notice *entropy.JobNotice `json:"notice"`
+		Job    entropy.JobID   `json:"job_id"`
+		Notice *jobs.JobNotice `json:"notice"`
 	}
 	if err := t.Args(&args); err != nil {
 		return nil, err
@@ -72,7 +74,7 @@ func (n *Notifier) sendJob(ctx context.Context, t *executor.Task) (any, error) {
 func (n *Notifier) jobText(ctx context.Context, j *entropy.Job) (string, map[string]any, error) {
 	fields := map[string]any{"job_id": j.ID, "number": j.Number, "name": j.Spec.Name, "tenant": j.TenantName(), "state": j.State}
 	lines, example := []string{headline(j)}, j
-	if schedule := j.Spec.Labels[entropy.LabelSchedule]; schedule != "" {
+	if schedule := j.Spec.Labels[schedules.LabelSchedule]; schedule != "" {
 		lines, fields["schedule"] = append(lines, "Schedule: "+oneLine(schedule, maxCause)), schedule
 	}
 	if j.Array != nil {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 )
 
@@ -20,7 +22,7 @@ const anonymous = "bus"
 // askAnswer is the answer to a request on actions.ask.
 type askAnswer struct {
 	ActionID  entropy.ActionID    `json:"action_id,omitempty"`
-	State     entropy.ActionState `json:"state,omitempty"`
+	State     actions.ActionState `json:"state,omitempty"`
 	Duplicate bool                `json:"duplicate,omitempty"` // the action was requested before; State is its current state
 	Message   string              `json:"message,omitempty"`   // human-readable reason for a failure
 	Result    json.RawMessage     `json:"result,omitempty"`    // set if the action has succeeded
@@ -43,7 +45,7 @@ func (d *Dispatcher) takeAsk(ctx context.Context, m bus.Message) []byte {
 		return encodeAnswer(a)
 	}
 	who := d.producer(m.Subject)
-	r, err := d.system.Load().RequestAction(entropy.WithPrincipal(ctx, who), entropy.ActionRequest{Envelope: m.Data})
+	r, err := d.system.Load().RequestAction(core.WithPrincipal(ctx, who), entropy.ActionRequest{Envelope: m.Data})
 	if unconfirmed := d.conf.Barrier(ctx); unconfirmed != nil {
 		err = entropy.Errorf(entropy.CodeUnknown, "the request was not confirmed: %v", unconfirmed)
 	}
@@ -77,7 +79,7 @@ func requestSubject(subject string) string {
 }
 
 // producer identifies the sender of a request from its subject, actions.ask.<name> or actions.asked.<name>.
-func (d *Dispatcher) producer(subject string) entropy.Principal {
+func (d *Dispatcher) producer(subject string) core.Principal {
 	for _, prefix := range []string{bus.SubjectAsk, bus.SubjectAsked} {
 		if name, ok := strings.CutPrefix(subject, prefix+"."); ok {
 			return d.tokens.Producer(name)
@@ -96,7 +98,7 @@ func (d *Dispatcher) askerOf(id entropy.ActionID) string {
 	if err != nil {
 		return ""
 	}
-	name, ok := strings.CutPrefix(a.Principal, string(entropy.RoleProducer)+":")
+	name, ok := strings.CutPrefix(a.Principal, string(core.RoleProducer)+":")
 	if !ok || name == anonymous {
 		return ""
 	}
@@ -107,17 +109,17 @@ func (d *Dispatcher) askerOf(id entropy.ActionID) string {
 }
 
 // publishProgress publishes the progress that an executor reports, but not a mere heartbeat.
-func (d *Dispatcher) publishProgress(ctx context.Context, e *entropy.Event, v *entropy.ActionVerdict) {
-	if e == nil || !strings.EqualFold(e.Type, entropy.ActionProgressType) || v.Verdict != entropy.ReportAccepted {
+func (d *Dispatcher) publishProgress(ctx context.Context, e *entropy.Event, v *actions.ActionVerdict) {
+	if e == nil || !strings.EqualFold(e.Type, actions.ActionProgressType) || v.Verdict != actions.ReportAccepted {
 		return
 	}
-	var said entropy.ActionReport
+	var said actions.ActionReport
 	if json.Unmarshal(e.Attrs, &said) != nil || said.Percent == nil && said.Message == "" && said.Output == "" {
 		return
 	}
 	seq := d.journal.Seq()
 	a, err := d.system.Load().Action(ctx, v.ActionID)
-	if err != nil || a.State != entropy.ActionStarted || a.Progress == nil {
+	if err != nil || a.State != actions.ActionStarted || a.Progress == nil {
 		return
 	}
 	progress := *a.Progress
@@ -126,17 +128,17 @@ func (d *Dispatcher) publishProgress(ctx context.Context, e *entropy.Event, v *e
 		ActionID entropy.ActionID    `json:"action_id"`
 		Command  string              `json:"command"`
 		Target   string              `json:"target,omitempty"`
-		State    entropy.ActionState `json:"state"`
+		State    actions.ActionState `json:"state"`
 		DryRun   bool                `json:"dry_run,omitempty"`
 		Attempt  int                 `json:"attempt"`
 		Executor string              `json:"executor"`
-		*entropy.ActionProgress
+		*actions.ActionProgress
 	}{a.ID, a.Spec.Command, a.Target, a.State, a.Spec.DryRun, len(a.Attempts), a.Live().Executor, &progress})
 	if err != nil {
 		return
 	}
 	d.facts.Say(entropy.Event{
-		ID: e.ID, TS: time.Now().UTC(), Type: entropy.ActionProgressType, EntityID: entropy.Entity(entropy.KindAction, string(a.ID)),
+		ID: e.ID, TS: time.Now().UTC(), Type: actions.ActionProgressType, EntityID: core.Entity(actions.KindAction, string(a.ID)),
 		CorrelationID: a.CorrelationID, CausationID: string(a.ID),
 		Source: entropy.Source{System: "entropy"}, Tags: a.Tags, Schema: 1, Attrs: attrs,
 	}, seq)

@@ -7,12 +7,13 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 )
 
 // Attending returns how many executors are currently polling for work and could run the action. It also returns all
 // commands that the control plane or any executor with a token may run.
-func (d *Dispatcher) Attending(ctx context.Context, a *entropy.Action) (free int, commands []string, err error) {
+func (d *Dispatcher) Attending(ctx context.Context, a *actions.Action) (free int, commands []string, err error) {
 	if d.withholds(a.Spec.Command) {
 		return 0, []string{a.Spec.Command}, nil
 	}
@@ -28,11 +29,11 @@ func (d *Dispatcher) Attending(ctx context.Context, a *entropy.Action) (free int
 }
 
 // Executors returns the executors that may run actions or have done so, sorted by name.
-func (d *Dispatcher) Executors(ctx context.Context) ([]entropy.ExecutorInfo, error) {
+func (d *Dispatcher) Executors(ctx context.Context) ([]actions.ExecutorInfo, error) {
 	if d.bus == nil {
 		return nil, nil
 	}
-	all := map[string]*entropy.ExecutorInfo{OwnExecutor: {Name: OwnExecutor, Commands: d.ownCommands(ctx), Connected: new(true)}}
+	all := map[string]*actions.ExecutorInfo{OwnExecutor: {Name: OwnExecutor, Commands: d.ownCommands(ctx), Connected: new(true)}}
 	for _, x := range d.tokens.Executors(d.bus.Connected()) {
 		all[x.Name] = &x
 	}
@@ -44,15 +45,15 @@ func (d *Dispatcher) Executors(ctx context.Context) ([]entropy.ExecutorInfo, err
 				continue
 			}
 			if all[t.Executor] == nil {
-				all[t.Executor] = &entropy.ExecutorInfo{Name: t.Executor, Commands: []string{}}
+				all[t.Executor] = &actions.ExecutorInfo{Name: t.Executor, Commands: []string{}}
 			}
 			all[t.Executor].Count(t)
 		}
 	}
-	list := make([]entropy.ExecutorInfo, 0, len(all))
+	list := make([]actions.ExecutorInfo, 0, len(all))
 	for _, x := range all {
 		list = append(list, *x)
 	}
-	slices.SortFunc(list, func(a, b entropy.ExecutorInfo) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(list, func(a, b actions.ExecutorInfo) int { return cmp.Compare(a.Name, b.Name) })
 	return list, err
 }

@@ -12,6 +12,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/cluster/cloudevent"
 	"github.com/entropy-fabric/entropy/internal/format/sendactor"
@@ -22,7 +24,7 @@ import (
 const orderKept = time.Minute
 
 // Issue implements [action.Orders]. It uses the attempt's ID as the NATS message ID, so that repeats are deduplicated.
-func (d *Dispatcher) Issue(ctx context.Context, order entropy.ActionOrder, envelope entropy.Event) error {
+func (d *Dispatcher) Issue(ctx context.Context, order actions.ActionOrder, envelope entropy.Event) error {
 	if d.withholds(order.Command) {
 		return nil // Run reissues it
 	}
@@ -129,7 +131,7 @@ func (d *Dispatcher) takeRequest(ctx context.Context, m bus.Message) bus.Disposi
 	if unread, ok := m.Note.(error); ok {
 		return bus.Dead(unread.Error())
 	}
-	ctx = entropy.WithPrincipal(ctx, d.producer(m.Subject))
+	ctx = core.WithPrincipal(ctx, d.producer(m.Subject))
 	if err := d.system.Load().TakeActionRequest(ctx, requestSubject(m.Subject), entropy.ActionRequest{Envelope: m.Data, StoredAt: m.Stored}); err != nil {
 		return dispositionOf(err)
 	}
@@ -142,7 +144,7 @@ func (d *Dispatcher) recordDeadLetter(ctx context.Context, letter bus.DeadLetter
 	if s == nil {
 		return entropy.Errorf(entropy.CodeUnavailable, "the control plane is starting")
 	}
-	err := s.TakeDeadLetter(entropy.WithPrincipal(ctx, d.producer(letter.Subject)), requestSubject(letter.Subject), letter.Data, letter.Reason)
+	err := s.TakeDeadLetter(core.WithPrincipal(ctx, d.producer(letter.Subject)), requestSubject(letter.Subject), letter.Data, letter.Reason)
 	if errors.Is(err, actors.ErrDeadLettersFull) { // a flood of bad messages must not block good ones
 		letter.Reason += "; it is on " + bus.SubjectDeadLetter + " only: " + err.Error()
 		return d.bus.PublishDeadLetter(ctx, letter)

@@ -14,6 +14,8 @@ import (
 	"github.com/google/jsonschema-go/jsonschema"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/sendactor"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
@@ -27,11 +29,11 @@ type catalog struct {
 
 // described holds one executor's description of its commands, with the argument schemas compiled.
 type described struct {
-	*entropy.Announcement
+	*actions.Announcement
 	args map[string]*jsonschema.Resolved // by command; only those with a schema
 }
 
-func describe(a *entropy.Announcement) (*described, error) {
+func describe(a *actions.Announcement) (*described, error) {
 	x := &described{Announcement: a, args: make(map[string]*jsonschema.Resolved)}
 	for _, c := range a.Commands {
 		if len(c.Args) == 0 {
@@ -52,8 +54,8 @@ func describe(a *entropy.Announcement) (*described, error) {
 // load reads the announcements from the journal.
 func (k *catalog) load(ctx context.Context, j *journal.Journal) error {
 	k.byExecutor = make(map[string]*described)
-	return j.Documents(ctx, entropy.KindExecutor, func(doc entropy.Document) error {
-		a := doc.(*entropy.Announcement)
+	return j.Documents(ctx, actions.KindExecutor, func(doc core.Document) error {
+		a := doc.(*actions.Announcement)
 		d, err := describe(a)
 		if err != nil { // this release cannot compile the schema, so skip validation
 			d = &described{Announcement: a}
@@ -65,11 +67,11 @@ func (k *catalog) load(ctx context.Context, j *journal.Journal) error {
 
 // takeAnnouncement records an executor's description of its commands. The returned verdict accepts it, or says why it
 // was refused. After an error there is no verdict, so the executor sends the description again.
-func (d *Dispatcher) takeAnnouncement(ctx context.Context, executor string, e *entropy.Event) (*entropy.ActionVerdict, error) {
-	refused := func(err error) (*entropy.ActionVerdict, error) {
-		return &entropy.ActionVerdict{Report: e.ID, Verdict: entropy.ReportRefused, Message: err.Error()}, nil
+func (d *Dispatcher) takeAnnouncement(ctx context.Context, executor string, e *entropy.Event) (*actions.ActionVerdict, error) {
+	refused := func(err error) (*actions.ActionVerdict, error) {
+		return &actions.ActionVerdict{Report: e.ID, Verdict: actions.ReportRefused, Message: err.Error()}, nil
 	}
-	a, err := entropy.ReadAnnouncement(executor, e)
+	a, err := actions.ReadAnnouncement(executor, e)
 	if err != nil {
 		return refused(err)
 	}
@@ -85,7 +87,7 @@ func (d *Dispatcher) takeAnnouncement(ctx context.Context, executor string, e *e
 	k := &d.catalog
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	var old *entropy.Announcement
+	var old *actions.Announcement
 	if x := k.byExecutor[executor]; x != nil {
 		old = x.Announcement
 	}
@@ -97,10 +99,10 @@ func (d *Dispatcher) takeAnnouncement(ctx context.Context, executor string, e *e
 		if _, err := d.journal.Append(ctx, *change); err != nil {
 			return nil, err
 		}
-		next.Announcement = change.State.(*entropy.Announcement)
+		next.Announcement = change.State.(*actions.Announcement)
 		k.byExecutor[executor] = next
 	}
-	return &entropy.ActionVerdict{Report: e.ID, Verdict: entropy.ReportAccepted}, nil
+	return &actions.ActionVerdict{Report: e.ID, Verdict: actions.ReportAccepted}, nil
 }
 
 // of returns the announcements that describe command, sorted by executor. It skips executors that the "may" function rejects.
@@ -109,7 +111,7 @@ func (k *catalog) of(command string, may func(executor string) bool) (all []*des
 	defer k.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(k.byExecutor)) {
 		d := k.byExecutor[name]
-		if may(name) && slices.ContainsFunc(d.Commands, func(c entropy.CommandInfo) bool { return c.Name == command }) {
+		if may(name) && slices.ContainsFunc(d.Commands, func(c actions.CommandInfo) bool { return c.Name == command }) {
 			all = append(all, d)
 		}
 	}
@@ -118,9 +120,9 @@ func (k *catalog) of(command string, may func(executor string) bool) (all []*des
 
 // CheckArgs returns CodeInvalid if no executor would accept an action's arguments, and
 // CodeForbidden if the caller may not use them.
-func (d *Dispatcher) CheckArgs(ctx context.Context, s *entropy.ActionSpec, target string) error {
+func (d *Dispatcher) CheckArgs(ctx context.Context, s *actions.ActionSpec, target string) error {
 	for _, of := range s.Parts() {
-		if err := d.mayFormat(entropy.PrincipalFrom(ctx), of); err != nil {
+		if err := d.mayFormat(core.PrincipalFrom(ctx), of); err != nil {
 			return err
 		}
 		if of.Command == sendactor.Command {
@@ -137,7 +139,7 @@ func (d *Dispatcher) CheckArgs(ctx context.Context, s *entropy.ActionSpec, targe
 
 // checkCommandArgs checks the arguments of one command. It is enough that one executor accepts
 // them or has no schema.
-func (d *Dispatcher) checkCommandArgs(ctx context.Context, s *entropy.ActionSpec, target string) error {
+func (d *Dispatcher) checkCommandArgs(ctx context.Context, s *actions.ActionSpec, target string) error {
 	own, _ := d.ownOrder(ctx, s.Command, s.Args, target)
 	said := d.catalog.of(s.Command, func(executor string) bool {
 		return own == (executor == OwnExecutor) && (own || d.tokens.MayExecute(executor, s.Command))
@@ -173,14 +175,14 @@ func schemaProblem(err error) string {
 }
 
 // Commands returns the commands that the caller may request and their executors, sorted by name.
-func (d *Dispatcher) Commands(ctx context.Context) ([]entropy.CommandInfo, error) {
+func (d *Dispatcher) Commands(ctx context.Context) ([]actions.CommandInfo, error) {
 	if d.bus == nil {
 		return nil, nil
 	}
-	all := make(map[string]*entropy.CommandInfo)
-	add := func(executor, command string) *entropy.CommandInfo {
+	all := make(map[string]*actions.CommandInfo)
+	add := func(executor, command string) *actions.CommandInfo {
 		if all[command] == nil {
-			all[command] = &entropy.CommandInfo{Name: command}
+			all[command] = &actions.CommandInfo{Name: command}
 		}
 		x := all[command]
 		if !slices.Contains(x.Executors, executor) {
@@ -211,8 +213,8 @@ func (d *Dispatcher) Commands(ctx context.Context) ([]entropy.CommandInfo, error
 			}
 		}
 	}
-	list := make([]entropy.CommandInfo, 0, len(all))
-	who := entropy.PrincipalFrom(ctx)
+	list := make([]actions.CommandInfo, 0, len(all))
+	who := core.PrincipalFrom(ctx)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if d.MayAsk(who, name) == nil && !d.lacksGrants(ctx, who, name) {
 			slices.Sort(all[name].Executors)

@@ -6,6 +6,9 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	apijobs "github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/sendactor"
 )
@@ -36,7 +39,7 @@ func (d *Dispatcher) ownOrder(ctx context.Context, command string, args json.Raw
 // assignedElsewhere says which external executor the policy or a token has given a command, or returns "".
 func (d *Dispatcher) assignedElsewhere(ctx context.Context, command string) string {
 	switch d.policyExecutor(ctx, command) {
-	case entropy.BySubscriber:
+	case actions.BySubscriber:
 		return "for a subscriber of " + command + ", as set in the policy"
 	case "":
 		if name := d.tokens.Claims(command); name != "" {
@@ -51,7 +54,7 @@ func (d *Dispatcher) assignedElsewhere(ctx context.Context, command string) stri
 func (d *Dispatcher) ownCommands(ctx context.Context) []string {
 	own := []string{}
 	for command := range d.serves {
-		if by := d.policyExecutor(ctx, command); by == entropy.ByFabric || by == "" && d.tokens.Claims(command) == "" {
+		if by := d.policyExecutor(ctx, command); by == actions.ByFabric || by == "" && d.tokens.Claims(command) == "" {
 			own = append(own, command)
 		}
 	}
@@ -60,7 +63,7 @@ func (d *Dispatcher) ownCommands(ctx context.Context) []string {
 }
 
 // policyExecutor returns the executor that the policy sets for a command.
-func (d *Dispatcher) policyExecutor(ctx context.Context, command string) entropy.CommandExecutor {
+func (d *Dispatcher) policyExecutor(ctx context.Context, command string) actions.CommandExecutor {
 	if s := d.system.Load(); s != nil {
 		p, _ := s.Policy(ctx) // it is in memory, so this cannot fail
 		return p.Command(command).Executor
@@ -90,11 +93,11 @@ func (d *Dispatcher) unknownTarget(ctx context.Context, command string, args jso
 		return ""
 	case id == "":
 		return "it names no " + kind
-	case kind == entropy.KindWorker:
+	case kind == core.KindWorker:
 		_, err = d.journal.Worker(ctx, entropy.WorkerID(id))
 	default:
 		if _, err = d.journal.Job(ctx, entropy.JobID(id)); entropy.ErrorCode(err) == entropy.CodeNotFound {
-			_, err = d.journal.Document(ctx, entropy.Entity(entropy.KindArray, id))
+			_, err = d.journal.Document(ctx, core.Entity(apijobs.KindArray, id))
 		}
 	}
 	if entropy.ErrorCode(err) != entropy.CodeNotFound {
@@ -105,7 +108,7 @@ func (d *Dispatcher) unknownTarget(ctx context.Context, command string, args jso
 
 // Waits explains why an action waits for an external executor, although the control plane could run its command. It
 // returns "" if the control plane runs the action itself or does not support the command.
-func (d *Dispatcher) Waits(a *entropy.Action) string {
+func (d *Dispatcher) Waits(a *actions.Action) string {
 	if d.withholds(a.Spec.Command) {
 		return "for an admin to confirm the restore of the control plane"
 	}

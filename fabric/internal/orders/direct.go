@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/internal/format/sendactor"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -32,7 +33,7 @@ func (q *directOrders) Handle(command string, fn executor.Handler, _ ...executor
 }
 
 // issue queues an order, unless it is queued or running already.
-func (q *directOrders) issue(order entropy.ActionOrder, envelope entropy.Event) error {
+func (q *directOrders) issue(order actions.ActionOrder, envelope entropy.Event) error {
 	if _, repeat := q.taken.LoadOrStore(order.AttemptID, true); repeat {
 		return nil
 	}
@@ -73,7 +74,7 @@ func (d *Dispatcher) executeDirect(ctx context.Context, t *executor.Task) {
 	}
 	began := time.Now()
 	result, err := fn(limited, t)
-	typ, report := entropy.ActionSucceededType, entropy.ActionReport{DurationMS: time.Since(began).Milliseconds()}
+	typ, report := actions.ActionSucceededType, actions.ActionReport{DurationMS: time.Since(began).Milliseconds()}
 	if err == nil || result != nil {
 		var unencodable error
 		report.Result, unencodable = json.Marshal(result)
@@ -84,8 +85,8 @@ func (d *Dispatcher) executeDirect(ctx context.Context, t *executor.Task) {
 			return
 		}
 		f := executor.FailureOf(err)
-		typ, report.Error, report.Kind, report.Final = entropy.ActionFailedType, f.Error(), f.Kind, f.Final
-		report.RetryAfter = min(f.After, entropy.MaxTTL).Milliseconds()
+		typ, report.Error, report.Kind, report.Final = actions.ActionFailedType, f.Error(), f.Kind, f.Final
+		report.RetryAfter = min(f.After, actions.MaxTTL).Milliseconds()
 	}
 	d.reportDirect(ctx, t, typ, report)
 }
@@ -94,14 +95,14 @@ func (d *Dispatcher) executeDirect(ctx context.Context, t *executor.Task) {
 // reply for longer than its TTL. Other attempts record only their result, so a restart issues them again.
 func (d *Dispatcher) startDirect(ctx context.Context, t *executor.Task) bool {
 	if t.Order.Command == sendactor.Command {
-		return d.reportDirect(ctx, t, entropy.ActionStartedType, entropy.ActionReport{}).Verdict == entropy.ReportAccepted
+		return d.reportDirect(ctx, t, actions.ActionStartedType, actions.ActionReport{}).Verdict == actions.ReportAccepted
 	}
 	a, err := d.system.Load().Action(ctx, t.Order.ActionID)
 	return err == nil && a.Live() != nil && a.Live().ID == t.Order.AttemptID
 }
 
 // reportDirect records a report on an attempt. It retries transient errors until ctx ends, and returns no verdict if it fails.
-func (d *Dispatcher) reportDirect(ctx context.Context, t *executor.Task, typ string, r entropy.ActionReport) (v entropy.ActionVerdict) {
+func (d *Dispatcher) reportDirect(ctx context.Context, t *executor.Task, typ string, r actions.ActionReport) (v actions.ActionVerdict) {
 	r.ActionID, r.AttemptID = t.Order.ActionID, t.Order.AttemptID
 	attrs, err := json.Marshal(&r)
 	e := entropy.Event{ID: entropy.NewID(), Type: typ, Attrs: attrs}

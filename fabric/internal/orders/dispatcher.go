@@ -12,6 +12,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/cluster/enroll"
 	"github.com/entropy-fabric/entropy/cluster/executor"
@@ -28,7 +30,7 @@ type Config struct {
 	Dir     string // the data directory
 	Journal *journal.Journal
 	Tokens  *enroll.Tokens
-	User    func(principal string) (entropy.Principal, bool) // see actors.Config
+	User    func(principal string) (core.Principal, bool) // see actors.Config
 	Logger  *slog.Logger
 	// Barrier returns once the standby of a pair has everything that was written.
 	Barrier func(context.Context) error
@@ -88,9 +90,9 @@ func Open(ctx context.Context, conf Config) (*Dispatcher, error) {
 	if err := d.startBus(ctx, *conf.Bus); err != nil {
 		return nil, err
 	}
-	d.tokens.ShutOut = func(t entropy.TokenInfo) {
+	d.tokens.ShutOut = func(t auth.TokenInfo) {
 		d.bus.Revoke(bus.Credential{Name: t.Name})
-		if t.Role == entropy.RoleExecutor {
+		if t.Role == core.RoleExecutor {
 			d.reissueOrders() // the revoked executor's orders may now belong to another executor
 		}
 	}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -56,12 +58,12 @@ func (d *Dispatcher) RecordClaims(ctx context.Context) error {
 			continue
 		}
 		if p.Commands = maps.Clone(p.Commands); p.Commands == nil {
-			p.Commands = make(map[string]entropy.CommandPolicy)
+			p.Commands = make(map[string]actions.CommandPolicy)
 		}
 		now := p.Commands[command]
-		now.Executor = entropy.BySubscriber
+		now.Executor = actions.BySubscriber
 		p.Commands[command] = now
-		who := entropy.WithPrincipal(ctx, entropy.Principal{Role: entropy.RoleExecutor, Name: unnamed})
+		who := core.WithPrincipal(ctx, core.Principal{Role: core.RoleExecutor, Name: unnamed})
 		if _, err := d.system.Load().SetPolicy(who, p, entropy.Operation{Reason: "an executor asks for orders of " + command}); err != nil {
 			return err
 		}
@@ -82,8 +84,8 @@ func (d *Dispatcher) takeStray(ctx context.Context, m bus.Message) bus.Dispositi
 		e.Attrs = withoutExecutor(e.Attrs)
 	}
 	v, err := d.system.Load().TakeActionReport(ctx, m.Subject, unnamed, m.Data, e)
-	late := v != nil && v.Verdict == entropy.ReportSuperseded && m.Subject == bus.SubjectProgress // the result overtook this progress report
-	if err == nil && v != nil && v.Verdict != entropy.ReportAccepted && !late {
+	late := v != nil && v.Verdict == actions.ReportSuperseded && m.Subject == bus.SubjectProgress // the result overtook this progress report
+	if err == nil && v != nil && v.Verdict != actions.ReportAccepted && !late {
 		d.log.Warn("ignored an executor's report", "subject", m.Subject, "action", v.ActionID, "why", v.Message)
 		err = d.system.Load().TakeDeadLetter(ctx, m.Subject, m.Data, v.Message)
 	}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/reflex"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/jobs"
 	"github.com/entropy-fabric/entropy/internal/rights"
@@ -21,8 +23,8 @@ var ReservedNames = []string{OwnExecutor, reflex.Name, anonymous}
 
 // MayAsk returns an error if a principal may not request a command. A producer's right to the built-in send_actor
 // depends on the arguments, so [Dispatcher.CheckArgs] decides it.
-func (d *Dispatcher) MayAsk(who entropy.Principal, command string) error {
-	if who.Role == entropy.RoleProducer && d.isBuiltinSend(context.Background(), command) {
+func (d *Dispatcher) MayAsk(who core.Principal, command string) error {
+	if who.Role == core.RoleProducer && d.isBuiltinSend(context.Background(), command) {
 		return nil
 	}
 	return d.mayAskByName(who, command)
@@ -31,12 +33,12 @@ func (d *Dispatcher) MayAsk(who entropy.Principal, command string) error {
 // mayAskByName decides by the command's name alone. Producers are limited by their tokens; producers
 // without a token are limited only by the external server's settings. A token must explicitly list any command that
 // affects jobs and workers or runs programs, whichever executor runs it.
-func (d *Dispatcher) mayAskByName(who entropy.Principal, command string) error {
-	person := who.Role == entropy.RolePerson
-	if !person && who.Role != entropy.RoleProducer || who == reflex.Principal || who.Name == anonymous {
+func (d *Dispatcher) mayAskByName(who core.Principal, command string) error {
+	person := who.Role == core.RolePerson
+	if !person && who.Role != core.RoleProducer || who == reflex.Principal || who.Name == anonymous {
 		return nil
 	}
-	guarded := slices.Contains(jobs.Commands, command) && command != entropy.CommandForEach // the children of a for_each are checked individually
+	guarded := slices.Contains(jobs.Commands, command) && command != actions.CommandForEach // the children of a for_each are checked individually
 	guarded = guarded || slices.Contains(d.conf.InProcess, command)
 	if l := d.conf.Executors.Local; l != nil && !guarded {
 		_, guarded = l.Commands[command]
@@ -75,14 +77,14 @@ func (d *Dispatcher) forRequester(handle executor.Handler) executor.Handler {
 	}
 }
 
-func (d *Dispatcher) stillAllowed(a *entropy.Action) bool {
+func (d *Dispatcher) stillAllowed(a *actions.Action) bool {
 	if _, person := rights.User(a.Principal); person {
 		who, ok := d.conf.User(a.Principal)
 		return ok && rights.Requested(who, a) && d.MayAsk(who, a.Spec.Command) == nil
 	}
 	role, id, _ := strings.Cut(a.Principal, ":")
 	t, _ := d.tokens.Token(id) // rules and schedules have no token
-	if role == string(entropy.RoleProducer) {
+	if role == string(core.RoleProducer) {
 		t = d.tokens.ProducerToken(id)
 	}
 	return !t.Revoked
@@ -90,13 +92,13 @@ func (d *Dispatcher) stillAllowed(a *entropy.Action) bool {
 
 // mayFormat refuses Slack blocks from users and their jobs. Blocks are sent unescaped, so they can
 // mention everyone, disguise links and imitate the buttons of an approval request.
-func (d *Dispatcher) mayFormat(who entropy.Principal, s *entropy.ActionSpec) error {
+func (d *Dispatcher) mayFormat(who core.Principal, s *actions.ActionSpec) error {
 	var args struct {
 		Blocks json.RawMessage `json:"blocks"` // in any letter case, as the executor reads it
 	}
 	blocks := s.Command == "notify_supplier" && json.Unmarshal(s.Args, &args) == nil && args.Blocks != nil
 	// Ask d.tokens for the user's access level: for a follow-up action, the principal holds only the user's name.
-	if blocks && (who.Role == entropy.RoleJob || who.Role == entropy.RolePerson && !d.tokens.MayAsk(who.Name, s.Command, true)) {
+	if blocks && (who.Role == core.RoleJob || who.Role == core.RolePerson && !d.tokens.MayAsk(who.Name, s.Command, true)) {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: role user cannot send Slack blocks").
 			WithHint("omit blocks, and put the message in text")
 	}
@@ -105,7 +107,7 @@ func (d *Dispatcher) mayFormat(who entropy.Principal, s *entropy.ActionSpec) err
 
 // checkTarget refuses an action on a job that was submitted after the request. The request may
 // have meant a pruned job with the same ID.
-func (d *Dispatcher) checkTarget(ctx context.Context, a *entropy.Action) error {
+func (d *Dispatcher) checkTarget(ctx context.Context, a *actions.Action) error {
 	kind, id := jobs.Concerns(a.Spec.Command, a.Spec.Args, a.Target)
 	if kind != entropy.KindJob || id == "" {
 		return nil
@@ -123,11 +125,11 @@ func (d *Dispatcher) checkTarget(ctx context.Context, a *entropy.Action) error {
 
 // firstRequested returns when an action was requested. For the child of a for_each, or for a replay, it returns the
 // time of the original action.
-func (d *Dispatcher) firstRequested(ctx context.Context, a *entropy.Action) time.Time {
+func (d *Dispatcher) firstRequested(ctx context.Context, a *actions.Action) time.Time {
 	for a.CausationID != "" {
 		cause, err := d.service.Action(ctx, entropy.ActionID(a.CausationID))
 		replayed := cause.Spec.Command == a.Spec.Command && cause.Target == a.Target && bytes.Equal(cause.Spec.Args, a.Spec.Args)
-		if err != nil || !cause.CreatedAt.Before(a.CreatedAt) || !replayed && cause.Spec.Command != entropy.CommandForEach {
+		if err != nil || !cause.CreatedAt.Before(a.CreatedAt) || !replayed && cause.Spec.Command != actions.CommandForEach {
 			break
 		}
 		a = &cause.Action

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 )
 
@@ -53,9 +54,9 @@ func readReport(m *bus.Message) (e *entropy.Event, action string) {
 func (d *Dispatcher) takeReport(ctx context.Context, m bus.Message) bus.Disposition {
 	executor := m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]
 	read, _ := m.Note.(*entropy.Event)
-	var v *entropy.ActionVerdict
+	var v *actions.ActionVerdict
 	var err error
-	if read != nil && strings.EqualFold(read.Type, entropy.ExecutorAnnouncedType) {
+	if read != nil && strings.EqualFold(read.Type, actions.ExecutorAnnouncedType) {
 		v, err = d.takeAnnouncement(ctx, executor, read)
 	} else {
 		v, err = d.system.Load().TakeActionReport(ctx, m.Subject, executor, m.Data, read)

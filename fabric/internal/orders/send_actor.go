@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/internal/format/sendactor"
@@ -23,7 +25,7 @@ import (
 
 // readSendArgs decodes and validates the arguments of send_actor. Its errors do not quote the body.
 func readSendArgs(raw json.RawMessage) (args sendactor.Args, err error) {
-	task := executor.Task{Order: entropy.ActionOrder{Command: sendactor.Command, Args: raw}}
+	task := executor.Task{Order: actions.ActionOrder{Command: sendactor.Command, Args: raw}}
 	if err = task.Args(&args); err == nil && (args.To.Kind == "" || args.To.Name == "" || args.Body == nil || args.Wait < 0) {
 		err = fmt.Errorf("%s requires to.kind, to.name and body, and wait must not be negative", sendactor.Command)
 	}
@@ -34,8 +36,8 @@ func readSendArgs(raw json.RawMessage) (args sendactor.Args, err error) {
 		return args, entropy.Errorf(entropy.CodeInvalid, "%v", err).
 			WithHint(`an example is {"to": {"kind": "account", "name": "ann"}, "body": {"deposit": 5}, "wait": "1m"}`)
 	}
-	_, err = entropy.CompactMail(args.Body)
-	return args, cmp.Or(entropy.ValidateID("tenant", args.TenantName()), entropy.ValidateID("kind", args.To.Kind), err)
+	_, err = jobs.CompactMail(args.Body)
+	return args, cmp.Or(core.ValidateID("tenant", args.TenantName()), core.ValidateID("kind", args.To.Kind), err)
 }
 
 // sendActor stores an action's message once, and waits for the reply if the action asks for it.
@@ -48,7 +50,7 @@ func (d *Dispatcher) sendActor(ctx context.Context, t *executor.Task) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	ctx = entropy.WithPrincipal(rights.WithAction(ctx, nil), rights.ActorSender) // a new actor belongs to its kind's owner, not to the requester
+	ctx = core.WithPrincipal(rights.WithAction(ctx, nil), rights.ActorSender) // a new actor belongs to its kind's owner, not to the requester
 	if t.DryRun() {
 		if err := d.checkKind(ctx, &args.Address); err != nil {
 			return nil, err
@@ -75,7 +77,7 @@ func (d *Dispatcher) sendActor(ctx context.Context, t *executor.Task) (any, erro
 
 // messageKey returns the idempotency key of an action's message: the action's ID, or for a replay the ID of the first
 // action. Only operators and admins can replay, so no other requester can claim another action's key and reply.
-func (d *Dispatcher) messageKey(a *entropy.Action) string {
+func (d *Dispatcher) messageKey(a *actions.Action) string {
 	if first := sendactor.ReplayOf(a.Request); first != "" && d.mayReplay(a.Principal) {
 		return sendactor.Key(first)
 	}
@@ -113,7 +115,7 @@ func (d *Dispatcher) checkKind(ctx context.Context, to *sendactor.Address) error
 	if s == nil { // a schedule has fired during startup; its attempt finds a missing kind
 		return nil
 	}
-	kinds, err := s.Kinds(entropy.WithPrincipal(ctx, rights.ActorSender), to.TenantName())
+	kinds, err := s.Kinds(core.WithPrincipal(ctx, rights.ActorSender), to.TenantName())
 	if err != nil || slices.ContainsFunc(kinds, func(k jobs.ActorKind) bool { return k.Name == to.To.Kind }) {
 		return err
 	}

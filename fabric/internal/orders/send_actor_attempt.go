@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	executors "github.com/entropy-fabric/entropy/cluster/executor/builtin"
 	"github.com/entropy-fabric/entropy/internal/format/sendactor"
@@ -28,14 +29,14 @@ func (d *Dispatcher) resumeSends(ctx context.Context) {
 	if !d.serves[sendactor.Command] {
 		return
 	}
-	started := entropy.ActionFilter{Command: sendactor.Command, States: []entropy.ActionState{entropy.ActionStarted}}
+	started := entropy.ActionFilter{Command: sendactor.Command, States: []actions.ActionState{actions.ActionStarted}}
 	for a, err := range pages.Actions(ctx, d.journal.Actions, started) {
 		if err != nil {
 			d.log.Warn("cannot resume the messages to actors; their attempts will time out", "error", err)
 			return
 		}
 		if l := a.Live(); l != nil && l.Executor == OwnExecutor {
-			order := entropy.ActionOrder{ActionID: a.ID, AttemptID: l.ID, Command: a.Spec.Command, Args: a.Spec.Args, DryRun: a.Spec.DryRun,
+			order := actions.ActionOrder{ActionID: a.ID, AttemptID: l.ID, Command: a.Spec.Command, Args: a.Spec.Args, DryRun: a.Spec.DryRun,
 				TimeoutMS: a.Spec.TimeoutOrDefault().Milliseconds(), HeartbeatMS: a.Spec.Heartbeat * 1000}
 			for d.direct.issue(order, entropy.Event{}) != nil && retry.Sleep(ctx, 10*time.Millisecond) == nil { //nolint:revive // it waits for room in the queue
 			}
@@ -57,7 +58,7 @@ func (d *Dispatcher) withHeartbeats(handle executor.Handler) executor.Handler {
 		}
 		first := time.AfterFunc(every, func() {
 			for alive := true; alive; alive = retry.Sleep(ctx, every) == nil {
-				if v := d.reportDirect(ctx, t, entropy.ActionProgressType, entropy.ActionReport{}); v.Cancel || v.Verdict == entropy.ReportSuperseded {
+				if v := d.reportDirect(ctx, t, actions.ActionProgressType, actions.ActionReport{}); v.Cancel || v.Verdict == actions.ReportSuperseded {
 					end(errors.New("the action has stopped waiting"))
 				}
 			}

@@ -8,6 +8,10 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/reflex"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/format/sendactor"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -26,8 +30,8 @@ func (d *Dispatcher) OwnSendActor() bool {
 }
 
 // checkSendRequest returns an error unless the caller may request a send_actor action with these arguments.
-func (d *Dispatcher) checkSendRequest(ctx context.Context, s *entropy.ActionSpec, target string) error {
-	who := entropy.PrincipalFrom(ctx)
+func (d *Dispatcher) checkSendRequest(ctx context.Context, s *actions.ActionSpec, target string) error {
+	who := core.PrincipalFrom(ctx)
 	if !d.runsBuiltinSend(ctx, s, target) {
 		return d.mayAskByName(who, s.Command)
 	}
@@ -42,24 +46,24 @@ func (d *Dispatcher) checkSendRequest(ctx context.Context, s *entropy.ActionSpec
 }
 
 // runsBuiltinSend reports whether the built-in send_actor would run an action.
-func (d *Dispatcher) runsBuiltinSend(ctx context.Context, s *entropy.ActionSpec, target string) bool {
+func (d *Dispatcher) runsBuiltinSend(ctx context.Context, s *actions.ActionSpec, target string) bool {
 	own, _ := d.ownOrder(ctx, s.Command, s.Args, target)
 	return own && d.serves[s.Command]
 }
 
 // ResolveSend implements the field of that name in actors.Config. A producer's keys belong to its token's name, so that
 // they outlast the token's replacement.
-func (d *Dispatcher) ResolveSend(ctx context.Context, s *entropy.ActionSpec, target string) (requester, tenant string, err error) {
+func (d *Dispatcher) ResolveSend(ctx context.Context, s *actions.ActionSpec, target string) (requester, tenant string, err error) {
 	to, ok := sendactor.AddressOf(s.Command, s.Args)
 	if !ok || !d.runsBuiltinSend(ctx, s, target) {
 		return "", "", nil
 	}
-	who := entropy.PrincipalFrom(ctx)
-	if who.Role != entropy.RoleProducer {
-		return rights.Scope(who), cmp.Or(to.Tenant, who.Within(), entropy.DefaultTenant), nil
+	who := core.PrincipalFrom(ctx)
+	if who.Role != core.RoleProducer {
+		return rights.Scope(who), cmp.Or(to.Tenant, who.Within(), jobs.DefaultTenant), nil
 	}
 	t := d.tokens.ProducerToken(who.Name)
-	requester = entropy.Principal{Role: who.Role, Name: t.Name}.String()
+	requester = core.Principal{Role: who.Role, Name: t.Name}.String()
 	switch granted := sendactor.GrantedTenants(t.Commands, to.To.Kind); {
 	case to.Tenant != "" || len(granted) == 0:
 		return requester, to.TenantName(), nil
@@ -74,14 +78,14 @@ func (d *Dispatcher) ResolveSend(ctx context.Context, s *entropy.ActionSpec, tar
 // maySend returns an error unless a recorded principal may now send to an actor.
 func (d *Dispatcher) maySend(principal string, to *sendactor.Address) error {
 	role, name, _ := strings.Cut(principal, ":")
-	switch entropy.Role(role) {
-	case "", entropy.RoleAdmin, entropy.KindSchedule: // only operators and admins can schedule actions
+	switch core.Role(role) {
+	case "", core.RoleAdmin, schedules.KindSchedule: // only operators and admins can schedule actions
 		return nil
-	case entropy.RolePerson:
+	case core.RolePerson:
 		if who, ok := d.conf.User(principal); ok {
 			return userMaySend(who, to)
 		}
-	case entropy.RoleProducer:
+	case core.RoleProducer:
 		t := d.tokens.ProducerToken(name)
 		if principal == reflex.Principal.String() || slices.Contains(t.Commands, to.Grant()) { // a rule's tenant and kind are constants
 			return nil
@@ -93,7 +97,7 @@ func (d *Dispatcher) maySend(principal string, to *sendactor.Address) error {
 }
 
 // userMaySend makes the check of POST /v1/actors/messages.
-func userMaySend(who entropy.Principal, to *sendactor.Address) error {
+func userMaySend(who core.Principal, to *sendactor.Address) error {
 	if within := who.Within(); within != "" && within != to.TenantName() {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: you belong to tenant %s, not %s", within, to.TenantName()).
 			WithHint("omit the argument tenant")
@@ -107,11 +111,11 @@ func (d *Dispatcher) mayReplay(principal string) bool {
 		return d.tokens.MayAsk(name, sendactor.Command, true)
 	}
 	role, _, _ := strings.Cut(principal, ":")
-	return rights.IsAdmin(entropy.Principal{Role: entropy.Role(role)})
+	return rights.IsAdmin(core.Principal{Role: core.Role(role)})
 }
 
 // lacksGrants reports whether command is the built-in send_actor, and the caller is a producer that may send to no actor.
-func (d *Dispatcher) lacksGrants(ctx context.Context, who entropy.Principal, command string) bool {
-	return who.Role == entropy.RoleProducer && d.isBuiltinSend(ctx, command) &&
+func (d *Dispatcher) lacksGrants(ctx context.Context, who core.Principal, command string) bool {
+	return who.Role == core.RoleProducer && d.isBuiltinSend(ctx, command) &&
 		!slices.ContainsFunc(d.tokens.ProducerToken(who.Name).Commands, sendactor.IsGrant)
 }

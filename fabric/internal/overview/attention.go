@@ -8,6 +8,11 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/problems"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
@@ -35,7 +40,7 @@ const (
 // survey collects the problems that need attention, for one call of [Overview.Attention].
 type survey struct {
 	*Overview
-	entropy.Attention
+	service.Attention
 
 	tenant    string // the calling user's tenant; "" for callers who see all tenants
 	dismissed dismissals
@@ -44,12 +49,12 @@ type survey struct {
 
 // Attention returns the problems that need human attention and that the caller may see. A user sees the workers, and their own
 // jobs and actions. If one check fails, it is listed in the result's Unchecked field, and the other checks still run.
-func (o *Overview) Attention(ctx context.Context, status *entropy.Status) entropy.Attention {
-	s := &survey{Overview: o, tenant: entropy.PrincipalFrom(ctx).Within(), list: o.conf.Problems.Of(ctx, status),
-		Attention: entropy.Attention{Concerns: []entropy.Concern{}, Anomalies: []entropy.DeviationGroup{}, Unchecked: []string{}}}
+func (o *Overview) Attention(ctx context.Context, status *entropy.Status) service.Attention {
+	s := &survey{Overview: o, tenant: core.PrincipalFrom(ctx).Within(), list: o.conf.Problems.Of(ctx, status),
+		Attention: service.Attention{Concerns: []service.Concern{}, Anomalies: []analysis.DeviationGroup{}, Unchecked: []string{}}}
 	s.dismissed, _ = o.dismissed() // without the file, dismissed concerns are shown again
 	for _, alarm := range alarms.Of(status) {
-		s.add(entropy.Concern{Kind: entropy.ConcernAlarm, Key: "alarm:" + alarms.Key(alarm), Title: alarms.Line(alarm)})
+		s.add(service.Concern{Kind: service.ConcernAlarm, Key: "alarm:" + alarms.Key(alarm), Title: alarms.Line(alarm)})
 	}
 	for _, source := range []struct {
 		name  string
@@ -62,13 +67,13 @@ func (o *Overview) Attention(ctx context.Context, status *entropy.Status) entrop
 		}
 	}
 	if n := status.DeadLetters; n > 0 && s.tenant == "" {
-		s.add(entropy.Concern{Kind: entropy.ConcernDeadLetters, Key: "dead_letters", Count: n,
+		s.add(service.Concern{Kind: service.ConcernDeadLetters, Key: "dead_letters", Count: n,
 			Title: human.Count(n, "dead letter"), Detail: "failed actions can be replayed or dropped"})
 	}
 	return s.Attention
 }
 
-func (s *survey) add(c entropy.Concern) {
+func (s *survey) add(c service.Concern) {
 	if c.At == nil || !s.dismissed.hide(c.Key, *c.At) {
 		s.Concerns = append(s.Concerns, c)
 	}
@@ -85,7 +90,7 @@ func (s *survey) workers(context.Context) error {
 		if w == nil {
 			continue
 		}
-		c := entropy.Concern{Kind: entropy.ConcernWorker, Key: workerKey(string(w.ID)), Worker: w.ID, Detail: w.Reason,
+		c := service.Concern{Kind: service.ConcernWorker, Key: workerKey(string(w.ID)), Worker: w.ID, Detail: w.Reason,
 			Title: "worker " + string(w.ID) + " is lost", At: w.LostAt, Dismissible: w.LostAt != nil && s.tenant == ""}
 		if _, silence, ok := reasons.NoHeartbeat.Cut(w.Reason); ok { // the duration is as of the loss, not current
 			c.Detail = "it was declared lost after " + silence + " without a heartbeat"
@@ -94,16 +99,16 @@ func (s *survey) workers(context.Context) error {
 	}
 	for i := range s.list.Workers {
 		w := &s.list.Workers[i]
-		if w.State == entropy.WorkerLeft || w.State == entropy.WorkerLost {
+		if w.State == jobs.WorkerLeft || w.State == jobs.WorkerLost {
 			continue
 		}
 		if w.Quarantined {
-			s.add(entropy.Concern{Kind: entropy.ConcernWorker, Key: workerKey(string(w.ID)), Worker: w.ID, Detail: w.Reason,
+			s.add(service.Concern{Kind: service.ConcernWorker, Key: workerKey(string(w.ID)), Worker: w.ID, Detail: w.Reason,
 				Title: "worker " + string(w.ID) + " is quarantined"})
 		}
 		for _, d := range w.Devices {
 			if index := strconv.Itoa(d.Index); d.Aside != "" {
-				s.add(entropy.Concern{Kind: entropy.ConcernGPU, Key: "gpu:" + string(w.ID) + "/" + index, Worker: w.ID, Device: index,
+				s.add(service.Concern{Kind: service.ConcernGPU, Key: "gpu:" + string(w.ID) + "/" + index, Worker: w.ID, Device: index,
 					Title: "GPU " + index + " of " + string(w.ID) + " gets no jobs", Detail: d.Aside})
 			}
 		}
@@ -126,16 +131,16 @@ func eachPage(read func(cursor string) (next string, err error)) (err error) {
 func (s *survey) approvals(ctx context.Context) error {
 	listed := 0
 	return eachPage(func(cursor string) (string, error) {
-		page, err := s.conf.Service.Actions(ctx, entropy.ActionFilter{States: []entropy.ActionState{entropy.ActionAwaiting}, Limit: entropy.MaxBatch, Cursor: cursor})
+		page, err := s.conf.Service.Actions(ctx, entropy.ActionFilter{States: []actions.ActionState{actions.ActionAwaiting}, Limit: entropy.MaxBatch, Cursor: cursor})
 		for _, a := range page.Actions {
-			if s.tenant != "" && !rights.Requested(entropy.PrincipalFrom(ctx), a) {
+			if s.tenant != "" && !rights.Requested(core.PrincipalFrom(ctx), a) {
 				continue
 			}
 			if listed++; listed > maxOfKind {
 				s.Omitted++
 				continue
 			}
-			s.add(entropy.Concern{Kind: entropy.ConcernApproval, Key: "action:" + string(a.ID), Action: string(a.ID), At: &a.CreatedAt,
+			s.add(service.Concern{Kind: service.ConcernApproval, Key: "action:" + string(a.ID), Action: string(a.ID), At: &a.CreatedAt,
 				Title: "action " + a.Spec.Command + " awaits approval", Detail: "requested by " + a.Principal})
 		}
 		return page.Next, err
@@ -165,19 +170,19 @@ func (s *survey) anomalies(ctx context.Context) error {
 			all = append(all, *d)
 		}
 	}
-	groups := entropy.GroupDeviations(all)
+	groups := analysis.GroupDeviations(all)
 	last, old := map[bool]int{true: 1}, s.conf.Now().Add(-oldAnomaly)
-	slices.SortStableFunc(groups, func(a, b entropy.DeviationGroup) int {
+	slices.SortStableFunc(groups, func(a, b analysis.DeviationGroup) int {
 		return cmp.Or(last[!a.Open]-last[!b.Open], last[a.Last.Before(old)]-last[b.Last.Before(old)], cmp.Compare(b.Bits, a.Bits))
 	})
 	s.Anomalies = groups[:min(len(groups), maxOfKind)]
 	for i := range groups {
 		switch g := &groups[i]; {
-		case entropy.IsPeerChannel(g.Channel), g.Channel == incident.Silent: // already reported among the status alarms
+		case analysis.IsPeerChannel(g.Channel), g.Channel == incident.Silent: // already reported among the status alarms
 		case g.Open && i >= maxOfKind:
 			s.Omitted++
 		case g.Open:
-			s.add(entropy.Concern{Kind: entropy.ConcernAnomaly, Key: anomalyKey(g.EntityID, g.Step),
+			s.add(service.Concern{Kind: service.ConcernAnomaly, Key: anomalyKey(g.EntityID, g.Step),
 				Dismissible: true, Entity: g.EntityID, Step: g.Step, At: &g.Last,
 				Title: "anomaly in " + g.EntityID + ", step " + g.Step, Detail: describeAnomaly(g, s.list.Open, s.conf.Now())})
 		}
@@ -186,7 +191,7 @@ func (s *survey) anomalies(ctx context.Context) error {
 }
 
 // describeAnomaly explains an open anomaly. In an imported history, one stays open for years if its series ended with it.
-func describeAnomaly(g *entropy.DeviationGroup, open []problems.Problem, now time.Time) string {
+func describeAnomaly(g *analysis.DeviationGroup, open []problems.Problem, now time.Time) string {
 	text := cmp.Or(append(slices.Clone(g.Why), g.Channel)...)
 	if overdue := describeOverdue(g, open); overdue != "" {
 		text += "; overdue: " + overdue + "; see entropy surprise --open --each"

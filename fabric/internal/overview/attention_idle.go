@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -18,7 +20,7 @@ func (s *survey) idle(ctx context.Context) error {
 	}
 	listed := make(map[entropy.JobID]int) // indexes of s.Concerns by job or array, or -1
 	for _, j := range s.conf.Idle() {
-		if j.TenantName() != s.tenant && (s.tenant != "" || !rights.Is(entropy.PrincipalFrom(ctx), j.Principal, j.CreatedAt)) {
+		if j.TenantName() != s.tenant && (s.tenant != "" || !rights.Is(core.PrincipalFrom(ctx), j.Principal, j.CreatedAt)) {
 			continue
 		}
 		id := j.ID
@@ -42,7 +44,7 @@ func (s *survey) idle(ctx context.Context) error {
 		for _, n := range j.Activity.Notices {
 			texts = append(texts, n.Text)
 		}
-		s.add(entropy.Concern{Kind: entropy.ConcernIdle, Key: "idle:" + string(id), Job: j, Count: 1,
+		s.add(service.Concern{Kind: service.ConcernIdle, Key: "idle:" + string(id), Job: j, Count: 1,
 			Title: jobTitle(j) + " is not using its resources", Detail: strings.Join(texts, "; ")})
 	}
 	return nil

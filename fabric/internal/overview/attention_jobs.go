@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/joblabel"
 )
@@ -40,7 +42,7 @@ func (s *survey) stuck(ctx context.Context) error {
 	})
 	for _, w := range slices.Sorted(maps.Keys(example)) {
 		j := example[w]
-		c := entropy.Concern{Kind: entropy.ConcernStuck, Key: "stuck:" + string(w), Worker: w, Job: j, Count: count[w], At: j.LastAttempt().EndedAt,
+		c := service.Concern{Kind: service.ConcernStuck, Key: "stuck:" + string(w), Worker: w, Job: j, Count: count[w], At: j.LastAttempt().EndedAt,
 			Title: jobTitle(j) + " is stuck on lost worker " + string(w)}
 		if c.Count > 1 {
 			c.Title = fmt.Sprintf("%d jobs are stuck on lost worker %s", c.Count, w)
@@ -52,7 +54,7 @@ func (s *survey) stuck(ctx context.Context) error {
 
 // unrunnable reports the queued jobs that no worker can run.
 func (s *survey) unrunnable(ctx context.Context) error {
-	var all []entropy.Waiting
+	var all []jobs.Waiting
 	for i := range s.list.Open {
 		if w := s.list.Open[i].Waiting; w != nil {
 			all = append(all, *w)
@@ -69,12 +71,12 @@ func (s *survey) unrunnable(ctx context.Context) error {
 
 // unrunnableOfTenant finds one tenant's jobs that can never run. The scheduler's summary of waiting jobs mixes all
 // tenants, so it groups this tenant's queued jobs by their requirements and calls Explain on one job of each group.
-func (s *survey) unrunnableOfTenant(ctx context.Context, summary []entropy.Waiting) error {
+func (s *survey) unrunnableOfTenant(ctx context.Context, summary []jobs.Waiting) error {
 	groups, err := s.conf.Journal.QueuedAlike(ctx, s.tenant, maxExplained+1)
 	if err != nil {
 		return err
 	}
-	var found []entropy.Waiting // one for each reason, as in the summary
+	var found []jobs.Waiting // one for each reason, as in the summary
 	for _, g := range groups[:min(len(groups), maxExplained)] {
 		x, err := s.conf.Service.Explain(ctx, g.Oldest)
 		if err != nil {
@@ -83,16 +85,16 @@ func (s *survey) unrunnableOfTenant(ctx context.Context, summary []entropy.Waiti
 		if !x.Never {
 			continue
 		}
-		if i := slices.IndexFunc(found, func(w entropy.Waiting) bool { return w.Text == x.Summary }); i >= 0 {
+		if i := slices.IndexFunc(found, func(w jobs.Waiting) bool { return w.Text == x.Summary }); i >= 0 {
 			found[i].Jobs += g.Count
 		} else {
-			found = append(found, entropy.Waiting{Job: g.Oldest, Jobs: g.Count, Hurdle: entropy.Hurdle{Text: x.Summary}})
+			found = append(found, jobs.Waiting{Job: g.Oldest, Jobs: g.Count, Hurdle: jobs.Hurdle{Text: x.Summary}})
 		}
 	}
 	// Add the summary's example jobs that the loop above missed. They may be beyond maxExplained, or differ from the
 	// rest of their group in something that the grouping ignores, such as input files.
 	for _, w := range summary {
-		if !slices.ContainsFunc(found, func(o entropy.Waiting) bool { return o.Text == w.Text || o.Job == w.Job }) {
+		if !slices.ContainsFunc(found, func(o jobs.Waiting) bool { return o.Text == w.Text || o.Job == w.Job }) {
 			w.Jobs = 1 // the others may belong to other tenants
 			found = append(found, w)
 		}
@@ -105,7 +107,7 @@ func (s *survey) unrunnableOfTenant(ctx context.Context, summary []entropy.Waiti
 
 // listUnrunnable adds an entry for each reason why jobs can never run. Each reason comes with an example job, and is
 // skipped if the caller may not see that job.
-func (s *survey) listUnrunnable(ctx context.Context, reasons []entropy.Waiting) error {
+func (s *survey) listUnrunnable(ctx context.Context, reasons []jobs.Waiting) error {
 	listed := 0
 	for _, w := range reasons {
 		j, err := s.conf.Service.Job(ctx, w.Job)
@@ -126,7 +128,7 @@ func (s *survey) listUnrunnable(ctx context.Context, reasons []entropy.Waiting) 
 }
 
 func (s *survey) addNever(j *entropy.Job, n int64, why string) {
-	c := entropy.Concern{Kind: entropy.ConcernNever, Key: "never:" + string(j.ID), Job: j.Summary(),
+	c := service.Concern{Kind: service.ConcernNever, Key: "never:" + string(j.ID), Job: j.Summary(),
 		Count: n, At: &j.CreatedAt, Title: jobTitle(j) + " can never run", Detail: why}
 	if n > 1 {
 		c.Title = jobTitle(j) + " and " + human.Count(n-1, "other job") + " can never run"
@@ -155,7 +157,7 @@ func (s *survey) heldArrays(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.add(entropy.Concern{Kind: entropy.ConcernFailed, Key: "held:" + string(id), Job: j.Summary(), Count: failed[id],
+		s.add(service.Concern{Kind: service.ConcernFailed, Key: "held:" + string(id), Job: j.Summary(), Count: failed[id],
 			Title: jobTitle(j) + " is held because too many members failed", Detail: "edit it, then release it"})
 	}
 	return err
@@ -191,7 +193,7 @@ func (s *survey) failures(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.add(entropy.Concern{Kind: entropy.ConcernFailed, Key: key, Dismissible: true, Job: j.Summary(), Count: g.Count, At: &g.At,
+		s.add(service.Concern{Kind: service.ConcernFailed, Key: key, Dismissible: true, Job: j.Summary(), Count: g.Count, At: &g.At,
 			Title: failureTitle(j, g.Count), Detail: s.failedDependency(ctx, j)})
 	}
 	return err

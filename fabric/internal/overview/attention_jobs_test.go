@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/problems"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
@@ -31,12 +34,12 @@ func (l *queueLab) Explain(_ context.Context, id entropy.JobID) (entropy.Explana
 }
 
 // submit stores n jobs, and lets the function vary modify each one first.
-func (l *queueLab) submit(t *testing.T, tenant, name string, n int, vary func(i int, s *entropy.Submit)) {
+func (l *queueLab) submit(t *testing.T, tenant, name string, n int, vary func(i int, s *jobs.Submit)) {
 	t.Helper()
-	changes := make([]entropy.Change, n)
+	changes := make([]core.Change, n)
 	for i := range changes {
 		j := &entropy.Job{ID: entropy.JobID(fmt.Sprint(name, i))}
-		cmd := entropy.Submit{Spec: entropy.JobSpec{Name: name, Tenant: tenant, Command: []string{"true"}}}
+		cmd := jobs.Submit{Spec: entropy.JobSpec{Name: name, Tenant: tenant, Command: []string{"true"}}}
 		vary(i, &cmd)
 		check := func(err error) {
 			if err != nil {
@@ -50,7 +53,7 @@ func (l *queueLab) submit(t *testing.T, tenant, name string, n int, vary func(i 
 		check(err)
 		next, err := j.Next(d.Events)
 		check(err)
-		changes[i] = entropy.Change{Entity: entropy.Entity(entropy.KindJob, string(j.ID)), Before: j, State: next}
+		changes[i] = core.Change{Entity: core.Entity(entropy.KindJob, string(j.ID)), Before: j, State: next}
 		for k := range d.Events {
 			e, err := d.Events[k].Envelope()
 			check(err)
@@ -71,7 +74,7 @@ func TestNeverBehindALongQueue(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = j.Close() })
 	l := &queueLab{journal: j}
-	summary := []entropy.Waiting{{Never: true, Job: "never-bob0", Jobs: 9, Hurdle: entropy.Hurdle{Text: "no such worker"}}}
+	summary := []jobs.Waiting{{Never: true, Job: "never-bob0", Jobs: 9, Hurdle: jobs.Hurdle{Text: "no such worker"}}}
 	o := New(Config{Service: l, Journal: j.Reader})
 	check := func(cut bool, want ...string) {
 		t.Helper()
@@ -88,10 +91,10 @@ func TestNeverBehindALongQueue(t *testing.T) {
 			t.Errorf("%q, %v; want %q", got, err, want)
 		}
 	}
-	own := func(i int, s *entropy.Submit) { s.Spec.Require = map[string]string{"host": fmt.Sprint(s.Spec.Name, i)} }
+	own := func(i int, s *jobs.Submit) { s.Spec.Require = map[string]string{"host": fmt.Sprint(s.Spec.Name, i)} }
 	l.submit(t, "bob", "never-bob", 1, own)
-	l.submit(t, "ann", "never-held", 60, func(i int, s *entropy.Submit) { own(i, s); s.Hold = true })
-	l.submit(t, "ann", "healthy", 60, func(i int, s *entropy.Submit) { s.Spec.ConcurrencyKey = fmt.Sprint("key", i) })
+	l.submit(t, "ann", "never-held", 60, func(i int, s *jobs.Submit) { own(i, s); s.Hold = true })
+	l.submit(t, "ann", "healthy", 60, func(i int, s *jobs.Submit) { s.Spec.ConcurrencyKey = fmt.Sprint("key", i) })
 	if check(false); l.explained != 1 {
 		t.Errorf("%d jobs were explained, want one for all healthy jobs", l.explained)
 	}
@@ -99,7 +102,7 @@ func TestNeverBehindALongQueue(t *testing.T) {
 	const both = "never and 1 other job can never run"
 	check(false, both)
 	l.submit(t, "ann", "varied", maxExplained, own)
-	summary = append(summary, entropy.Waiting{Never: true, Job: "varied999", Jobs: 9, Hurdle: entropy.Hurdle{Text: "another reason"}})
+	summary = append(summary, jobs.Waiting{Never: true, Job: "varied999", Jobs: 9, Hurdle: jobs.Hurdle{Text: "another reason"}})
 	check(true, both, "varied can never run")
 }
 
@@ -113,7 +116,7 @@ func (failedJobs) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error)
 // The scheduler's summary can lag behind the journal.
 func TestAnEndedJobIsNotListedAsUnrunnable(t *testing.T) {
 	s := &survey{Overview: New(Config{Service: failedJobs{}})}
-	s.list.Open = []problems.Problem{{Waiting: &entropy.Waiting{Never: true, Job: "a", Jobs: 1}}}
+	s.list.Open = []problems.Problem{{Waiting: &jobs.Waiting{Never: true, Job: "a", Jobs: 1}}}
 	if err := s.unrunnable(t.Context()); err != nil || len(s.Concerns) > 0 {
 		t.Errorf("%+v, %v", s.Concerns, err)
 	}
@@ -121,8 +124,8 @@ func TestAnEndedJobIsNotListedAsUnrunnable(t *testing.T) {
 
 func TestRejectedMessagesStayInTheirTenant(t *testing.T) {
 	now := time.Now()
-	o := New(Config{Kinds: func() []entropy.Concern {
-		return []entropy.Concern{{Key: "rejected:ann/cart", At: &now, Job: &entropy.Job{Spec: entropy.JobSpec{Tenant: "ann"}}}}
+	o := New(Config{Kinds: func() []service.Concern {
+		return []service.Concern{{Key: "rejected:ann/cart", At: &now, Job: &entropy.Job{Spec: entropy.JobSpec{Tenant: "ann"}}}}
 	}})
 	for tenant, want := range map[string]int{"": 1, "ann": 1, "bob": 0} {
 		s := &survey{Overview: o, tenant: tenant}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/problems"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
@@ -36,12 +37,12 @@ func (o *Overview) Dismissed(p *problems.Problem) bool {
 
 // Dismiss hides a problem from [Overview.Attention] until it happens again. It does nothing if the problem has ended or
 // the caller cannot see it. A user can dismiss only the failures of their tenant.
-func (o *Overview) Dismiss(ctx context.Context, want entropy.Dismissal) error {
+func (o *Overview) Dismiss(ctx context.Context, want service.Dismissal) error {
 	if want.Key == "" || want.At.IsZero() {
 		return entropy.Errorf(entropy.CodeInvalid, "key and at are required").WithHint("copy both from the concern in GET /v1/attention")
 	}
 	all := o.Attention(ctx, &entropy.Status{})
-	i := slices.IndexFunc(all.Concerns, func(c entropy.Concern) bool { return c.Key == want.Key })
+	i := slices.IndexFunc(all.Concerns, func(c service.Concern) bool { return c.Key == want.Key })
 	switch {
 	case i < 0 && len(all.Unchecked) > 0:
 		return entropy.Errorf(entropy.CodeUnavailable, "nothing was dismissed: %s", all.Unchecked[0]).WithHint("try again")

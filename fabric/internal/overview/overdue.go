@@ -8,12 +8,13 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/fabric/internal/problems"
 )
 
 // describeOverdue names the entities of a group's kind that have overdue cases at its step, those with the most first. It
 // returns "" if there are none besides the group's own case.
-func describeOverdue(g *entropy.DeviationGroup, open []problems.Problem) string {
+func describeOverdue(g *analysis.DeviationGroup, open []problems.Problem) string {
 	const shown = 5
 	kind, _ := entropy.SplitEntity(g.EntityID)
 	cases, others := make(map[string][]string), false

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/problems"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
@@ -21,7 +22,7 @@ type Config struct {
 	// Idle returns the running jobs that show no activity or leave a GPU idle, with the warnings that say so.
 	Idle func() []*entropy.Job
 	// Kinds returns the concerns about kinds of actors, of all tenants.
-	Kinds func() []entropy.Concern
+	Kinds func() []service.Concern
 	// Listed returns j with data that is not in the journal, such as time estimates. n is the job's index in the list.
 	Listed func(ctx context.Context, j *entropy.Job, n int) *entropy.Job
 	File   string // stores the dismissed concerns

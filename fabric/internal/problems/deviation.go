@@ -12,6 +12,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
 	"github.com/entropy-fabric/entropy/actors/analyzer/own"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
@@ -28,7 +31,7 @@ const (
 // Key returns the key of a deviation, given its own fields or those of its end. A slowdown has one key, whichever tests
 // find it, and so has an event that is late, missing or stalled.
 func Key(entity, step, channel, direction, correlation string) (key, fault string) {
-	if entropy.IsPeerChannel(channel) {
+	if analysis.IsPeerChannel(channel) {
 		return channel + ":" + entity, ""
 	}
 	if direction != "faster" && slices.Contains([]string{detect.Location, detect.Shape, detect.Spread, detect.Tail}, channel) {
@@ -49,7 +52,7 @@ func OfDeviation(a *incident.Alarm) Problem {
 	if p.Key, p.Fault = Key(a.EntityID, a.Step, a.Channel, a.Direction, a.CorrelationID); a.Old {
 		p.Since, p.Wait = time.Time{}, deliveryWait
 	}
-	if entropy.IsPeerChannel(a.Channel) {
+	if analysis.IsPeerChannel(a.Channel) {
 		p.describePeer(a)
 	} else {
 		p.describeAnomaly(a)
@@ -64,7 +67,7 @@ func (p *Problem) describePeer(a *incident.Alarm) {
 	p.Kind, p.Tenant, p.Page = a.Channel, a.EventTags["tenant"], workerPage(p.Worker)
 	p.Subject, p.Text = name+" was "+a.Channel, fmt.Sprintf("%s is %s (tenant %s): %s", name, a.Channel, p.Tenant, strings.Join(a.Why, "; "))
 	p.Fields = map[string]string{"kind": a.Channel, "worker": p.Worker}
-	if a.Channel == entropy.ChannelStuck {
+	if a.Channel == analysis.ChannelStuck {
 		p.Fields["job_id"], p.Page, p.Restarts = id, "/ui/jobs/"+url.PathEscape(id), a.EventTags["restart"] == "true"
 	}
 	if a.Channel == entropy.ChannelFailing && len(a.Examples) > 0 {
@@ -97,7 +100,7 @@ func (p *Problem) groupAnomaly(a *incident.Alarm) {
 		p.Key, p.Group, p.Wait, p.Moment = incident.Fault(of, a.Step, "rare"), "rare "+of, GroupWait, rareMoment
 		p.Text += "; entropy surprise lists further cases with this step"
 	}
-	if of == entropy.KindWorker {
+	if of == core.KindWorker {
 		p.Worker = name
 	}
 	if p.Worker != "" || of == own.Jobs || of == own.Queue || a.EventTags["tenant"] != "" {
@@ -106,7 +109,7 @@ func (p *Problem) groupAnomaly(a *incident.Alarm) {
 	if of == own.Executor {
 		name = a.Step
 	}
-	aboutMessages := (of == own.Executor || of == entropy.KindAction) && (name == CommandJob || name == CommandAlarm) // the status names the failing target
+	aboutMessages := (of == own.Executor || of == actions.KindAction) && (name == CommandJob || name == CommandAlarm) // the status names the failing target
 	success := of == own.Jobs && a.Step == "succeeded" && a.Channel == analyzer.Sequence                              // where a failure was expected
 	p.Postponed = p.Postponed || aboutMessages || success
 }

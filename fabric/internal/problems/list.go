@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/presence"
@@ -25,7 +27,7 @@ const (
 type Config struct {
 	Status  func(context.Context) (entropy.Status, error)
 	Workers func(context.Context) ([]entropy.WorkerInfo, error)
-	Waiting func(context.Context) ([]entropy.Waiting, error)
+	Waiting func(context.Context) ([]jobs.Waiting, error)
 	Alarms  func(context.Context) (incident.Open, error)
 	// Muted reports for each entity whether it is muted now. It omits those for which that is unknown.
 	Muted func(ctx context.Context, entities []string) map[string]bool
@@ -78,7 +80,7 @@ func (l *List) Of(ctx context.Context, status *entropy.Status) Snapshot {
 // Cached returns the list of all tenants, for readers that poll. The analyzer's alarms are current, and the others at
 // most 15 seconds old.
 func (l *List) Cached(ctx context.Context) Snapshot {
-	ctx = entropy.WithPrincipal(ctx, entropy.Principal{Role: entropy.RoleAdmin, Name: "problems"})
+	ctx = core.WithPrincipal(ctx, core.Principal{Role: core.RoleAdmin, Name: "problems"})
 	l.mu.Lock()
 	if now := time.Now(); now.Sub(l.cachedAt) >= cacheTTL {
 		status, err := l.conf.Status(ctx)
@@ -117,12 +119,12 @@ func (l *List) cluster(ctx context.Context, status *entropy.Status) Snapshot {
 	}
 	s.Workers, s.WorkersErr = l.conf.Workers(ctx)
 	for i := range s.Workers {
-		if w := &s.Workers[i]; w.State == entropy.WorkerLost && !presence.Temporary(&w.Worker) {
+		if w := &s.Workers[i]; w.State == jobs.WorkerLost && !presence.Temporary(&w.Worker) {
 			s.Open = append(s.Open, OfLoss(w, s.Started))
 		}
 	}
 	l.markMuted(ctx, s.Open, s.Started)
-	var waiting []entropy.Waiting
+	var waiting []jobs.Waiting
 	waiting, s.WaitingErr = l.conf.Waiting(ctx)
 	for i := range waiting {
 		if w := &waiting[i]; w.Never && w.Job != "" {
@@ -155,7 +157,7 @@ func (l *List) markMuted(ctx context.Context, open []Problem, started time.Time)
 }
 
 func (l *List) withAnalyzer(ctx context.Context, s Snapshot) Snapshot {
-	if entropy.PrincipalFrom(ctx).Within() != "" {
+	if core.PrincipalFrom(ctx).Within() != "" {
 		return s
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)

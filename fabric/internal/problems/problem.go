@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/presence"
 )
@@ -26,7 +29,7 @@ type Problem struct {
 	Text    string            `json:"text"`
 	Page    string            `json:"page"`             // the path of its page in the console
 	Fields  map[string]string `json:"fields"`           // for a webhook, with the message's "kind"
-	Size    float64           `json:"size,omitempty"`   // see [entropy.DeviationAttrs]
+	Size    float64           `json:"size,omitempty"`   // see [analysis.DeviationAttrs]
 	Began   time.Time         `json:"began,omitzero"`   // by the time of its events
 	Raised  time.Time         `json:"raised,omitzero"`  // likewise; a dismissal up to this time hides it
 	Since   time.Time         `json:"since,omitzero"`   // Wait counts from this time, or else from when it is first listed
@@ -43,7 +46,7 @@ type Problem struct {
 	// Its source, if that is not the status.
 	Deviation *entropy.Deviation  `json:"-"`
 	Lost      *entropy.WorkerInfo `json:"-"`
-	Waiting   *entropy.Waiting    `json:"-"`
+	Waiting   *jobs.Waiting       `json:"-"`
 }
 
 // lossWait lets a worker return, as after a restart, before its loss is reported.
@@ -52,12 +55,12 @@ const lossWait = 10 * time.Second
 func workerPage(name string) string { return "/ui/workers/" + url.PathEscape(name) }
 
 // ofAlarm describes an alarm of the status of a control plane that started at the given time.
-func ofAlarm(a entropy.Alarm, started time.Time) Problem {
+func ofAlarm(a service.Alarm, started time.Time) Problem {
 	t, parts := alarms.TraitsOf(a.Kind), strings.Split(a.Subject, "/")
 	p := Problem{Key: alarms.Key(a), Kind: a.Kind, Group: a.Kind, Subject: a.Text, Text: alarms.Line(a), Page: "/",
 		Fields: map[string]string{"kind": "status"}, Since: started, Wait: t.Grace, Symptom: t.Symptom}
 	if t.Worker {
-		p.Worker, p.Group, p.Page = parts[0], entropy.Entity(entropy.KindWorker, parts[0]), workerPage(parts[0])
+		p.Worker, p.Group, p.Page = parts[0], core.Entity(core.KindWorker, parts[0]), workerPage(parts[0])
 	}
 	if t.Audience != alarms.Operators && len(parts) > 1 {
 		p.Tenant = parts[1]
@@ -68,7 +71,7 @@ func ofAlarm(a entropy.Alarm, started time.Time) Problem {
 // OfLoss describes a lost worker of a control plane that started at the given time.
 func OfLoss(w *entropy.WorkerInfo, started time.Time) Problem {
 	name := string(w.ID)
-	p := Problem{Key: alarms.Lost + ":" + name, Kind: alarms.Lost, Group: entropy.Entity(entropy.KindWorker, name), Worker: name,
+	p := Problem{Key: alarms.Lost + ":" + name, Kind: alarms.Lost, Group: core.Entity(core.KindWorker, name), Worker: name,
 		Subject: fmt.Sprintf("worker %s was lost", name), Text: fmt.Sprintf("worker %s is lost: %s", name, w.Reason), Page: workerPage(name),
 		Fields: map[string]string{"kind": alarms.Lost, "worker": name}, Since: started, Wait: lossWait, Lost: w,
 		Postponed: w.LostAt == nil || presence.LossExpected(&w.Worker)}

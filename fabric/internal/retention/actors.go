@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
 // chooseActors selects the unfinished actors that have lived for longer than their rules keep jobs.
-func (k *Keeper) chooseActors(ctx context.Context, s *selection, keep *entropy.Retention, rules ruleSet, now time.Time) error {
+func (k *Keeper) chooseActors(ctx context.Context, s *selection, keep *service.Retention, rules ruleSet, now time.Time) error {
 	var latest time.Time
 	s.actors = map[entropy.JobID]time.Time{}
 	err := k.journal.Actors().Each(ctx, func(j *entropy.Job) error {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 const (
@@ -25,8 +26,8 @@ type kindHistory struct {
 }
 
 // decided reports whether a rule limits the history, or is meant for this very kind and so keeps it on purpose.
-func (h *kindHistory) decided(keep *entropy.Retention) bool {
-	return slices.ContainsFunc(keep.Rules, func(r entropy.RetentionRule) bool {
+func (h *kindHistory) decided(keep *service.Retention) bool {
+	return slices.ContainsFunc(keep.Rules, func(r service.RetentionRule) bool {
 		return r.Fits(h.queue, h.labels) && (r.Jobs != 0 || r.Labels[jobs.LabelKind] != "")
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/clock"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/host/system"
@@ -140,12 +141,12 @@ func (k *Keeper) watchClock(ctx context.Context) {
 const doubtAlarmAfter = 7 * 24 * time.Hour
 
 // ClockAlarms reports that expired data has been piling up since the clock jumped.
-func (k *Keeper) ClockAlarms() []entropy.Alarm {
+func (k *Keeper) ClockAlarms() []service.Alarm {
 	why := k.ClockDoubt()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if why != "" && time.Since(k.age.began) > doubtAlarmAfter {
-		return []entropy.Alarm{alarms.New(alarms.ClockJumped, "", "%s. Correct %s", why, clockHint)}
+		return []service.Alarm{alarms.New(alarms.ClockJumped, "", "%s. Correct %s", why, clockHint)}
 	}
 	return nil
 }

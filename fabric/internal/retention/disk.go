@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/internal/files/datadir"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
@@ -92,7 +93,7 @@ func (w *diskWatch) check(dir string) error {
 const fewInodes = 0.01
 
 // DiskAlarms reports that the data directory cannot be written, or is running out of inodes.
-func (k *Keeper) DiskAlarms() (all []entropy.Alarm, unwritable bool) {
+func (k *Keeper) DiskAlarms() (all []service.Alarm, unwritable bool) {
 	k.disk.mu.Lock()
 	defer k.disk.mu.Unlock()
 	if k.disk.problem != nil {
@@ -110,8 +111,8 @@ func (k *Keeper) DiskAlarms() (all []entropy.Alarm, unwritable bool) {
 
 // Disks returns the state of the data directory's disk and of the file store's own volume, either of which may be nil,
 // and an alarm for each that will be full soon.
-func (k *Keeper) Disks() (data, store *entropy.DiskStatus, filling []entropy.Alarm) {
-	watch := func(w *diskWatch, dir, subject, name string) *entropy.DiskStatus {
+func (k *Keeper) Disks() (data, store *service.DiskStatus, filling []service.Alarm) {
+	watch := func(w *diskWatch, dir, subject, name string) *service.DiskStatus {
 		d := w.status(dir, time.Now())
 		if d != nil && d.FullAt != nil && time.Until(*d.FullAt) < soonFull {
 			filling = append(filling, alarms.New(alarms.DiskFilling, subject, "the %s of the control plane will be full on %s UTC at the current rate: "+
@@ -138,12 +139,12 @@ func (w *diskWatch) add(h diskHour) bool {
 }
 
 // status returns the free space and its trend.
-func (w *diskWatch) status(dir string, now time.Time) *entropy.DiskStatus {
+func (w *diskWatch) status(dir string, now time.Time) *service.DiskStatus {
 	free, total, err := system.Disk(dir)
 	if err != nil {
 		return nil
 	}
-	s := &entropy.DiskStatus{Free: free, Total: total}
+	s := &service.DiskStatus{Free: free, Total: total}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.hours) == 0 {

@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 )
 
 // expiry records a retention policy and when a prune applied it. That shows later whether a job's missing output or
 // files were pruned or lost.
 type expiry struct {
-	Retention entropy.Retention `json:"retention"`
+	Retention service.Retention `json:"retention"`
 	At        time.Time         `json:"at"`
 }
 
@@ -30,8 +31,8 @@ func projectAge(u *ruleUse) entropy.Duration { return u.Projects }
 
 // with returns a copy of the list with a policy added. It returns the list unchanged if the policy sets no separate
 // retention period for output, files or projects.
-func (all expiries) with(keep *entropy.Retention, at time.Time) expiries {
-	if !slices.ContainsFunc(keep.Rules, func(r entropy.RetentionRule) bool { return r.Output > 0 || r.Files > 0 || r.Projects > 0 }) {
+func (all expiries) with(keep *service.Retention, at time.Time) expiries {
+	if !slices.ContainsFunc(keep.Rules, func(r service.RetentionRule) bool { return r.Output > 0 || r.Files > 0 || r.Projects > 0 }) {
 		return all
 	}
 	all = slices.DeleteFunc(slices.Clone(all), func(e expiry) bool { return !e.At.After(at) && reflect.DeepEqual(&e.Retention, keep) })

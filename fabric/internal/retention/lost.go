@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/internal/files/datadir"
 	"github.com/entropy-fabric/entropy/persistence/artifact"
@@ -60,7 +62,7 @@ type lossSearch struct {
 	journal  *journal.Reader
 	absent   *artifact.Absent
 	now      time.Time
-	keep     entropy.Retention
+	keep     service.Retention
 	expiries expiries
 	lost     []string
 }
@@ -69,7 +71,7 @@ func (s *lossSearch) loadPolicies(ctx context.Context, dir string) error {
 	if last, err := note.Read[pruneNote](dir, pruneFile); err == nil && last != nil { // without the prune record, more files count as lost
 		s.expiries = last.Applied
 	}
-	err := s.journal.Documents(ctx, entropy.KindPolicy, func(d entropy.Document) error {
+	err := s.journal.Documents(ctx, service.KindPolicy, func(d core.Document) error {
 		if p, ok := d.(*entropy.Policy); ok {
 			s.keep = p.Retention
 		}
@@ -138,7 +140,7 @@ func (s *lossSearch) logsAndBlobs(ctx context.Context) error {
 		return err
 	}
 	if len(deleted)+len(deletedTrees) > 0 {
-		noPins := new(entropy.Retention) // a job may have been pinned after its changes expired
+		noPins := new(service.Retention) // a job may have been pinned after its changes expired
 		if err := errors.Join(deletedTrees.eachBlob(s.absent, markDeleted), keepUsed(ctx, s.journal, s.absent, noPins, s.expiries, s.now, deleted)); err != nil {
 			return err
 		}

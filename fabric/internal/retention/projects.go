@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/files/floor"
 	"github.com/entropy-fabric/entropy/internal/storagerows"
 	"github.com/entropy-fabric/entropy/persistence/journal"
@@ -24,7 +25,7 @@ type release struct {
 	bytes  int64
 }
 
-func newRelease(keep *entropy.Retention, now time.Time) *release {
+func newRelease(keep *service.Retention, now time.Time) *release {
 	return &release{policy: expiry{*keep, now}, trees: treeSet{}}
 }
 
@@ -58,8 +59,8 @@ func (k *Keeper) measureRelease(ctx context.Context, r *release) error {
 }
 
 // releaseProjects moves the content of expired projects to the trash, and counts it. In a dry run it only counts.
-func (k *Keeper) releaseProjects(ctx context.Context, keep *entropy.Retention, cut journal.Cut, report *entropy.PruneReport) error {
-	if !slices.ContainsFunc(keep.Rules, func(rule entropy.RetentionRule) bool { return rule.Projects > 0 }) {
+func (k *Keeper) releaseProjects(ctx context.Context, keep *service.Retention, cut journal.Cut, report *service.PruneReport) error {
+	if !slices.ContainsFunc(keep.Rules, func(rule service.RetentionRule) bool { return rule.Projects > 0 }) {
 		return nil
 	}
 	r := newRelease(keep, report.At)
@@ -110,13 +111,13 @@ func (k *Keeper) SweepProjects(ctx context.Context, now time.Time) error {
 
 // advisedPolicy returns a policy with the rule that [floor.ReleaseAdvice] suggests. If keep needs no such rule, it
 // returns an empty policy, which releases nothing.
-func advisedPolicy(keep entropy.Retention) *entropy.Retention {
-	var rule entropy.RetentionRule
-	if i := slices.IndexFunc(keep.Rules, func(r entropy.RetentionRule) bool { return r.Specificity() == 0 }); i >= 0 {
+func advisedPolicy(keep service.Retention) *service.Retention {
+	var rule service.RetentionRule
+	if i := slices.IndexFunc(keep.Rules, func(r service.RetentionRule) bool { return r.Specificity() == 0 }); i >= 0 {
 		rule = keep.Rules[i]
 	}
 	if rule.Projects != 0 || rule.Jobs != 0 && rule.Jobs.D() <= floor.ReleaseAfter {
-		return &entropy.Retention{}
+		return &service.Retention{}
 	}
 	rule.Projects = entropy.Duration(floor.ReleaseAfter)
 	keep.Set(rule)

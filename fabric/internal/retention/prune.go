@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/internal/storagerows"
@@ -33,7 +34,7 @@ const unreferencedTTL = 24 * time.Hour
 
 // pruneNote is the content of pruneFile.
 type pruneNote struct {
-	entropy.PruneReport
+	service.PruneReport
 	Policy uint64 `json:"policy"` // the policy's version
 	// FilesBefore is the latest end time among the jobs whose files were pruned; see [FilesGoneBefore].
 	FilesBefore time.Time `json:"files_before"`
@@ -52,7 +53,7 @@ func FilesGoneBefore(dir string) (time.Time, error) {
 
 // Prune starts a prune in the background; [Keeper.Pruned] reports its result. A dry run
 // returns what a prune would remove.
-func (k *Keeper) Prune(ctx context.Context, r entropy.PruneRequest) (entropy.PruneReport, error) {
+func (k *Keeper) Prune(ctx context.Context, r service.PruneRequest) (service.PruneReport, error) {
 	if r.ClockIsRight {
 		k.mu.Lock()
 		k.age.confirm()
@@ -65,18 +66,18 @@ func (k *Keeper) Prune(ctx context.Context, r entropy.PruneRequest) (entropy.Pru
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.running {
-		return entropy.PruneReport{Running: true}, nil
+		return service.PruneReport{Running: true}, nil
 	}
 	if why != "" {
-		return entropy.PruneReport{}, entropy.Errorf(entropy.CodeConflict, "%s", why).WithHint("correct " + clockHint)
+		return service.PruneReport{}, entropy.Errorf(entropy.CodeConflict, "%s", why).WithHint("correct " + clockHint)
 	}
 	k.running = true
 	retry.Wake(k.pruneNow)
-	return entropy.PruneReport{Running: true}, nil
+	return service.PruneReport{Running: true}, nil
 }
 
 // Pruned returns the report of the last prune, or a report that says a prune is in progress.
-func (k *Keeper) Pruned() entropy.PruneReport {
+func (k *Keeper) Pruned() service.PruneReport {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	r := k.last.PruneReport
@@ -120,8 +121,8 @@ func (k *Keeper) runPrune(ctx context.Context) {
 }
 
 // PruneAt applies the retention policy as of the given time.
-func (k *Keeper) PruneAt(ctx context.Context, now time.Time, dry bool) (r entropy.PruneReport, err error) {
-	r = entropy.PruneReport{DryRun: dry, At: now.UTC()}
+func (k *Keeper) PruneAt(ctx context.Context, now time.Time, dry bool) (r service.PruneReport, err error) {
+	r = service.PruneReport{DryRun: dry, At: now.UTC()}
 	policy, err := k.system.Policy(ctx)
 	if err != nil {
 		return r, err
@@ -201,7 +202,7 @@ func (k *Keeper) updateStorage(ctx context.Context, s *selection) error {
 
 // removeSelected deletes the selected jobs, actions and events from the journal, and then the files that are no longer
 // referenced.
-func (k *Keeper) removeSelected(ctx context.Context, s *selection, cut journal.Cut, r *entropy.PruneReport) error {
+func (k *Keeper) removeSelected(ctx context.Context, s *selection, cut journal.Cut, r *service.PruneReport) error {
 	if len(s.gone)+len(s.actors)+len(s.noFiles)+r.Outputs > 0 && k.reserve.release(forPrune) {
 		cut.ArchiveEvents = lowDiskEvents
 	}
@@ -257,7 +258,7 @@ var errPolicyChanged = errors.New("the policy changed during the prune")
 
 // pruneWithRestarts prunes, and starts again whenever the policy changes or a new job depends on one that was selected
 // for deletion.
-func (k *Keeper) pruneWithRestarts(ctx context.Context, dry bool) (entropy.PruneReport, error) {
+func (k *Keeper) pruneWithRestarts(ctx context.Context, dry bool) (service.PruneReport, error) {
 	for {
 		if r, err := k.PruneAt(ctx, time.Now(), dry); !errors.Is(err, errPolicyChanged) && !errors.Is(err, journal.ErrNewDependent) {
 			return r, err
@@ -265,7 +266,7 @@ func (k *Keeper) pruneWithRestarts(ctx context.Context, dry bool) (entropy.Prune
 	}
 }
 
-func (k *Keeper) notePruned(r entropy.PruneReport, policy uint64, files time.Time) error {
+func (k *Keeper) notePruned(r service.PruneReport, policy uint64, files time.Time) error {
 	k.mu.Lock()
 	last := &k.last
 	last.Policy = policy
@@ -311,7 +312,7 @@ func (k *Keeper) prunable(ctx context.Context, s *selection) (upto uint64, remar
 }
 
 // dropExpiredOutput removes the expired output of jobs whose records are kept.
-func (k *Keeper) dropExpiredOutput(ctx context.Context, s *selection, cut journal.Cut, r *entropy.PruneReport) error {
+func (k *Keeper) dropExpiredOutput(ctx context.Context, s *selection, cut journal.Cut, r *service.PruneReport) error {
 	for _, e := range s.output {
 		if cut.Gone[e.No] {
 			continue
@@ -339,7 +340,7 @@ func attemptsOf(jobs ...*entropy.Job) (ids []entropy.AssignmentID) {
 // The functions below count what they remove. In a dry run they only count.
 
 // dropOutput removes the output of attempts.
-func (k *Keeper) dropOutput(ids []entropy.AssignmentID, r *entropy.PruneReport) error {
+func (k *Keeper) dropOutput(ids []entropy.AssignmentID, r *service.PruneReport) error {
 	for _, id := range ids {
 		bytes, there, err := k.store.WeighLog(id)
 		if err != nil {
@@ -358,7 +359,7 @@ func (k *Keeper) dropOutput(ids []entropy.AssignmentID, r *entropy.PruneReport) 
 }
 
 // dropFiles removes the checkpoints and the output of pruned jobs.
-func (k *Keeper) dropFiles(jobs []*entropy.Job, r *entropy.PruneReport) error {
+func (k *Keeper) dropFiles(jobs []*entropy.Job, r *service.PruneReport) error {
 	for _, j := range jobs {
 		bytes, there, err := k.store.WeighCheckpoints(j.ID)
 		if err != nil {
@@ -380,7 +381,7 @@ func (k *Keeper) dropFiles(jobs []*entropy.Job, r *entropy.PruneReport) error {
 }
 
 // dropUnreferenced removes the content that is no longer referenced.
-func (k *Keeper) dropUnreferenced(ctx context.Context, but journal.Unnamed, cut journal.Cut, r *entropy.PruneReport) error {
+func (k *Keeper) dropUnreferenced(ctx context.Context, but journal.Unnamed, cut journal.Cut, r *service.PruneReport) error {
 	began := time.Now().Add(-unreferencedTTL)
 	unnamed := make(map[string]int64)
 	if err := k.store.Old(began, func(sum string, size int64) { unnamed[sum] = size }); err != nil || len(unnamed) == 0 {

@@ -11,6 +11,10 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 	"github.com/entropy-fabric/entropy/persistence/outbox"
@@ -38,7 +42,7 @@ func TestInputsOfUnmadeMembersStay(t *testing.T) {
 	for id, canceled := range map[entropy.JobID]*time.Time{"waiting": nil, "canceled": &now} {
 		sum := tree.Sum([]byte(id))
 		spec := entropy.JobSpec{Command: []string{"true"}, Inputs: []entropy.Input{{Path: "input", SHA256: sum, Size: int64(len(id))}}}
-		g, err := entropy.NewGroup([]entropy.Submission{{ID: id, Spec: spec, Array: &entropy.ArraySpec{Last: entropy.MaxArray}}}, "admin:t", now)
+		g, err := jobs.NewGroup([]entropy.Submission{{ID: id, Spec: spec, Array: &entropy.ArraySpec{Last: jobs.MaxArray}}}, "admin:t", now)
 		must(t, err)
 		g.Arrays[0].Rest.CanceledAt = canceled
 		ch, err := g.Arrays[0].Change()
@@ -47,7 +51,7 @@ func TestInputsOfUnmadeMembersStay(t *testing.T) {
 		must(t, err)
 		unused[sum] = true
 	}
-	must(t, keepUsed(t.Context(), j.Reader, nil, new(entropy.Retention), nil, now, unused))
+	must(t, keepUsed(t.Context(), j.Reader, nil, new(service.Retention), nil, now, unused))
 	if want := map[string]bool{tree.Sum([]byte("canceled")): true}; !maps.Equal(unused, want) {
 		t.Errorf("unused are %v, want %v", unused, want)
 	}
@@ -64,15 +68,15 @@ func endAction(t *testing.T, j *journal.Journal, id string, at time.Time) uint64
 	t.Helper()
 	q, err := (&entropy.ActionRequest{Envelope: json.RawMessage(`{"id":"` + id + `","event_type":"action.requested","attrs":{"command":"c"}}`)}).Read(at)
 	must(t, err)
-	created, err := q.Create(nil, entropy.CommandPolicy{}, "admin:t", at)
+	created, err := q.Create(nil, actions.CommandPolicy{}, "admin:t", at)
 	must(t, err)
-	a, err := (*entropy.Action)(nil).Next(created)
+	a, err := (*actions.Action)(nil).Next(created)
 	must(t, err)
-	canceled, err := a.Set(entropy.ActionCancel, "admin:t", entropy.Operation{}, at)
+	canceled, err := a.Set(actions.ActionCancel, "admin:t", entropy.Operation{}, at)
 	must(t, err)
 	a, err = a.Next(canceled)
 	must(t, err)
-	pos, err := j.Append(t.Context(), entropy.Change{Entity: entropy.Entity(entropy.KindAction, id), Events: append(created, canceled...), State: a})
+	pos, err := j.Append(t.Context(), core.Change{Entity: core.Entity(actions.KindAction, id), Events: append(created, canceled...), State: a})
 	must(t, err)
 	return pos.Seq
 }

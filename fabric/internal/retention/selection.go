@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/pages"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 	"github.com/entropy-fabric/entropy/persistence/journal"
@@ -45,7 +47,7 @@ func (s *selection) endedLast(e journal.Ended) bool {
 
 // choose selects the expired data. The "since" argument is the time of the previous prune. Output that had expired by
 // then is skipped, because that prune removed it.
-func (k *Keeper) choose(ctx context.Context, keep *entropy.Retention, now, since time.Time) (*selection, error) {
+func (k *Keeper) choose(ctx context.Context, keep *service.Retention, now, since time.Time) (*selection, error) {
 	s := &selection{gone: make(map[int64]bool), noFiles: make(map[int64]bool)}
 	rules, err := k.loadRules(ctx, keep)
 	if err != nil {
@@ -99,7 +101,7 @@ func (k *Keeper) choose(ctx context.Context, keep *entropy.Retention, now, since
 }
 
 // pinnedWithRetries returns the pinned jobs and arrays. It includes their retries, because those hold the results.
-func (k *Keeper) pinnedWithRetries(ctx context.Context, keep *entropy.Retention) (map[entropy.JobID]bool, error) {
+func (k *Keeper) pinnedWithRetries(ctx context.Context, keep *service.Retention) (map[entropy.JobID]bool, error) {
 	pinned := make(map[entropy.JobID]bool, len(keep.Pinned))
 	for _, id := range keep.Pinned {
 		pinned[id] = true
@@ -107,7 +109,7 @@ func (k *Keeper) pinnedWithRetries(ctx context.Context, keep *entropy.Retention)
 		if original, err := k.system.Job(ctx, id); err == nil { // ignore retries of another tenant's pruned job with this ID; on error, keep all
 			retries.Tenant = original.TenantName()
 		}
-		for _, label := range []string{entropy.LabelRetryOf, reruns.LabelFirstRun} {
+		for _, label := range []string{jobs.LabelRetryOf, reruns.LabelFirstRun} {
 			retries.Labels = map[string]string{label: string(id)}
 			for j, err := range pages.Jobs(ctx, k.journal.Jobs, retries) {
 				if err != nil {
@@ -127,7 +129,7 @@ func (k *Keeper) pinnedWithRetries(ctx context.Context, keep *entropy.Retention)
 func (s *selection) judgeJob(e journal.Ended, size int64, tied ruleSet, now, since time.Time) {
 	goes := len(tied) > 0
 	for _, u := range tied {
-		excess := u.count(size, len(tied) == 1) && older(e.FinishedAt, entropy.Duration(entropy.MinRetention), now)
+		excess := u.count(size, len(tied) == 1) && older(e.FinishedAt, entropy.Duration(service.MinRetention), now)
 		goes = goes && (excess || older(e.FinishedAt, u.Jobs, now))
 	}
 	if goes {
@@ -162,7 +164,7 @@ func (s *selection) judgeArray(a journal.StoredArray, rules ruleSet, now time.Ti
 	tied := rules.matching(func(u *ruleUse) bool { return u.Fits(queue, a.Spec.Labels) })
 	keeps := func(u *ruleUse) bool {
 		limited := len(a.Members) > 0 && (u.MaxJobs > 0 || u.MaxBytes > 0) // count and size limits are applied to the members
-		return !older(ended, u.Jobs, now) && (!limited || !older(ended, entropy.Duration(entropy.MinRetention), now))
+		return !older(ended, u.Jobs, now) && (!limited || !older(ended, entropy.Duration(service.MinRetention), now))
 	}
 	if len(tied) > 0 && !slices.ContainsFunc(tied, keeps) {
 		s.take(journal.Ended{No: a.No, FinishedAt: ended})
@@ -171,7 +173,7 @@ func (s *selection) judgeArray(a journal.StoredArray, rules ruleSet, now time.Ti
 
 // ruleUse is a retention rule together with totals for the jobs that it has matched so far.
 type ruleUse struct {
-	*entropy.RetentionRule
+	*service.RetentionRule
 	labeled map[int64]bool
 	// The "all" total counts every matching job. The "alone" total omits jobs that also match an equally specific rule,
 	// which may keep them. A job that matches only this rule is checked against "alone", so that those other jobs
@@ -197,7 +199,7 @@ func (u *ruleUse) count(size int64, alone bool) bool {
 
 type ruleSet []*ruleUse
 
-func (k *Keeper) loadRules(ctx context.Context, keep *entropy.Retention) (rules ruleSet, err error) {
+func (k *Keeper) loadRules(ctx context.Context, keep *service.Retention) (rules ruleSet, err error) {
 	for i := range keep.Rules {
 		u := &ruleUse{RetentionRule: &keep.Rules[i]}
 		if u.labeled, err = k.journal.Labeled(ctx, u.Labels); err != nil {

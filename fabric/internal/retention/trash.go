@@ -7,7 +7,10 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/internal/storagerows"
@@ -63,10 +66,10 @@ func (k *Keeper) emptyTrash(ctx context.Context, now time.Time, kept time.Durati
 
 // expireChanges moves the changes of projects that have expired by now to the trash. Those of pinned jobs do not expire.
 // It reads every job, and passes each to visit.
-func (k *Keeper) expireChanges(ctx context.Context, keep *entropy.Retention, now time.Time, visit func(no int64, j *entropy.Job)) error {
+func (k *Keeper) expireChanges(ctx context.Context, keep *service.Retention, now time.Time, visit func(no int64, j *entropy.Job)) error {
 	var hashes []string
 	trees := treeSet{}
-	expire := func(d *entropy.FileDelivery) {
+	expire := func(d *jobs.FileDelivery) {
 		if d != nil && d.Changes != nil && !now.Before(d.ExpiresAt) && k.store.Has(d.Changes.SHA256) {
 			hashes = append(hashes, d.Changes.SHA256)
 			trees.add(d.Changes.SHA256)
@@ -109,7 +112,7 @@ func (k *Keeper) expireChanges(ctx context.Context, keep *entropy.Retention, now
 }
 
 // eachDelivery calls f with the delivery, or nil, of each of a job's events that may report the arrival of files.
-func (k *Keeper) eachDelivery(ctx context.Context, id entropy.JobID, version uint64, f func(*entropy.FileDelivery)) error {
+func (k *Keeper) eachDelivery(ctx context.Context, id entropy.JobID, version uint64, f func(*jobs.FileDelivery)) error {
 	const page = 1000
 	for first := uint64(1); first <= version; first += page {
 		events, err := k.journal.JobEvents(ctx, id, first, first+page-1)
@@ -127,18 +130,18 @@ func (k *Keeper) eachDelivery(ctx context.Context, id entropy.JobID, version uin
 }
 
 // keepUsed deletes from a set of hashes those that a job, a schedule, a kind or an array still uses.
-func keepUsed(ctx context.Context, r *journal.Reader, store tree.Store, keep *entropy.Retention, applied expiries, now time.Time,
+func keepUsed(ctx context.Context, r *journal.Reader, store tree.Store, keep *service.Retention, applied expiries, now time.Time,
 	unused map[string]bool) error {
 	trees, spare := treeSet{}, func(sum string) { delete(unused, sum) }
 	// Scan schedules, kinds and arrays first, so that the scan of jobs below sees any job that they create meanwhile.
-	err := r.Documents(ctx, entropy.KindSchedule, func(d entropy.Document) error {
-		trees.addContent(&entropy.Job{Spec: d.(*entropy.Schedule).Job}, spare)
+	err := r.Documents(ctx, schedules.KindSchedule, func(d core.Document) error {
+		trees.addContent(&entropy.Job{Spec: d.(*schedules.Schedule).Job}, spare)
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	err = r.Documents(ctx, jobs.KindActorKind, func(d entropy.Document) error {
+	err = r.Documents(ctx, jobs.KindActorKind, func(d core.Document) error {
 		trees.addContent(&entropy.Job{Spec: d.(*jobs.ActorKind).Spec}, spare)
 		return nil
 	})

@@ -3,6 +3,7 @@ package timeline
 import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 )
 
@@ -51,7 +52,7 @@ func familyOf(d *entropy.Deviation) family {
 		return orders
 	case analyzer.Stalled:
 		return caseWaits
-	case entropy.ChannelStuck:
+	case analysis.ChannelStuck:
 		return runWaits
 	case incident.Silent:
 		return pauses

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 )
 
@@ -69,7 +70,7 @@ func eventMarks(a *anomaly, all []observation) (marks []mark) {
 }
 
 func finishNumbers(a *anomaly, marks []mark) {
-	if a.Deviation.Channel == entropy.ChannelFast { // its window begins only at the alarm
+	if a.Deviation.Channel == analysis.ChannelFast { // its window begins only at the alarm
 		runs := slices.DeleteFunc(slices.Clone(marks), func(m mark) bool { return !m.unusual || m.at.After(a.Raised) })
 		if n := min(len(runs), int(a.Deviation.N)); n > 0 {
 			a.Since = earlier(a.Since, runs[len(runs)-n].at)

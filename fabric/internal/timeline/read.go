@@ -9,6 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/own"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
@@ -21,8 +23,8 @@ type row struct {
 }
 
 // decode returns false for the analyzer's findings, and for an event that the analyzer could not read either.
-func decode(e *entropy.LedgerEntry) (r row, ok bool) {
-	r = row{e.Row, e.ReceivedAt, e.Origin == entropy.OriginJournal, e.Decoded}
+func decode(e *analysis.LedgerEntry) (r row, ok bool) {
+	r = row{e.Row, e.ReceivedAt, e.Origin == analysis.OriginJournal, e.Decoded}
 	if r.event == nil {
 		if r.event = new(entropy.Event); skim.Event(e.Event, r.event) != nil {
 			return r, false
@@ -41,7 +43,7 @@ func (s *scan) read(ctx context.Context, from, to time.Time, budget int) (rows [
 		f.After, err = s.rowBefore(ctx, from.Add(-skew), next)
 	}
 	for f.Limit = entropy.MaxIngest; err == nil && used < budget; {
-		var page entropy.LedgerPage
+		var page analysis.LedgerPage
 		page, err = next(ctx, f)
 		for i := range page.Entries {
 			r, ok := decode(&page.Entries[i])
@@ -59,12 +61,12 @@ func (s *scan) read(ctx context.Context, from, to time.Time, budget int) (rows [
 	return rows, used, err
 }
 
-func (s *scan) copies(ctx context.Context, f entropy.LedgerFilter) (entropy.LedgerPage, error) {
+func (s *scan) copies(ctx context.Context, f entropy.LedgerFilter) (analysis.LedgerPage, error) {
 	return s.Ledger.Copies(ctx, f, s.through)
 }
 
 // rowBefore returns the last row that was received before a time.
-func (s *scan) rowBefore(ctx context.Context, t time.Time, next func(context.Context, entropy.LedgerFilter) (entropy.LedgerPage, error)) (uint64, error) {
+func (s *scan) rowBefore(ctx context.Context, t time.Time, next func(context.Context, entropy.LedgerFilter) (analysis.LedgerPage, error)) (uint64, error) {
 	low, high := uint64(0), s.through
 	for middle := low; low < high; middle = low + (high-low)/2 { // begin at the first row, because all of an old import came later
 		page, err := next(ctx, entropy.LedgerFilter{After: middle, Limit: 1, Decoded: true})
@@ -156,7 +158,7 @@ func noteJob(jobs map[string]observation, e *entropy.Event) observation {
 		o.tenant = attrs.Spec.Tenant
 	}
 	if attrs.WorkerID != "" {
-		o.worker = entropy.Entity(entropy.KindWorker, attrs.WorkerID)
+		o.worker = core.Entity(core.KindWorker, attrs.WorkerID)
 	}
 	jobs[e.EntityID] = o
 	return o

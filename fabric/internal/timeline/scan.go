@@ -9,6 +9,11 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/own"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 )
 
@@ -28,7 +33,7 @@ const (
 )
 
 // ownKinds lists the entity kinds that package own derives from the journal.
-var ownKinds = []string{own.Jobs, own.Queue, own.Executor, entropy.KindJob, entropy.KindWorker, entropy.KindAction, entropy.KindSchedule}
+var ownKinds = []string{own.Jobs, own.Queue, own.Executor, entropy.KindJob, core.KindWorker, actions.KindAction, schedules.KindSchedule}
 
 // scan collects the ledger rows around one anomaly.
 type scan struct {
@@ -77,7 +82,7 @@ func (s *scan) locate(ctx context.Context) error {
 	switch {
 	case s.Deviation.Channel == incident.Silent:
 		return nil
-	case entropy.IsPeerChannel(s.Deviation.Channel):
+	case analysis.IsPeerChannel(s.Deviation.Channel):
 		return s.locatePeers(ctx)
 	}
 	page, err := s.Ledger.Copies(ctx, entropy.LedgerFilter{Entity: s.entity, Limit: entropy.MaxIngest}, s.through)
@@ -92,7 +97,7 @@ func (s *scan) locate(ctx context.Context) error {
 	switch s.journal = !imported && slices.Contains(ownKinds, kind); {
 	case s.journal, id == "*":
 	case (s.family == orders || s.family == caseWaits) && len(cases) < fewCases, s.family == runWaits && !imported:
-		s.entity = entropy.Entity(kind, "*")
+		s.entity = core.Entity(kind, "*")
 	case s.family == orders, s.family == caseWaits, s.family == durations && !timed: // a case may pass through other entities
 	default:
 		s.only = s.entity
@@ -103,9 +108,9 @@ func (s *scan) locate(ctx context.Context) error {
 // locatePeers finds the jobs with which a worker or a stuck job was compared.
 func (s *scan) locatePeers(ctx context.Context) error {
 	d := &s.Deviation
-	s.journal, s.entity, s.step = true, entropy.Entity(own.Jobs, "*"), own.Attempt
-	if d.Channel != entropy.ChannelStuck {
-		s.worker, s.tenant = d.EntityID, entropy.DefaultTenant
+	s.journal, s.entity, s.step = true, core.Entity(own.Jobs, "*"), own.Attempt
+	if d.Channel != analysis.ChannelStuck {
+		s.worker, s.tenant = d.EntityID, jobs.DefaultTenant
 		if _, tenant, ok := strings.Cut(d.Step, "@"); ok {
 			s.tenant = tenant
 		}
@@ -113,10 +118,10 @@ func (s *scan) locatePeers(ctx context.Context) error {
 	if d.Channel == entropy.ChannelFailing || len(d.Examples) == 0 {
 		return nil
 	}
-	if err := s.readJob(ctx, entropy.Entity(entropy.KindJob, strings.TrimPrefix(d.Examples[0], "job/"))); err != nil {
+	if err := s.readJob(ctx, core.Entity(entropy.KindJob, strings.TrimPrefix(d.Examples[0], "job/"))); err != nil {
 		return err
 	}
-	if d.Channel == entropy.ChannelStuck {
+	if d.Channel == analysis.ChannelStuck {
 		s.entity = d.EntityID // nothing matches this, if the job's own events are gone
 	}
 	for _, o := range s.observations() {
@@ -148,7 +153,7 @@ func (s *scan) readByName(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 	for i := range page.Jobs {
-		if err := s.readJob(ctx, entropy.Entity(entropy.KindJob, string(page.Jobs[i].ID))); err != nil {
+		if err := s.readJob(ctx, core.Entity(entropy.KindJob, string(page.Jobs[i].ID))); err != nil {
 			return false, err
 		}
 	}

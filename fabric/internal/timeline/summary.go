@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 )
 
@@ -41,7 +41,7 @@ func (a *anomaly) covers(o *observation) bool {
 		}
 		return a.entity == incident.SourcePrefix+system
 	}
-	if a.worker != "" && (cmp.Or(o.tenant, entropy.DefaultTenant) != a.tenant || o.worker == "") {
+	if a.worker != "" && (cmp.Or(o.tenant, jobs.DefaultTenant) != a.tenant || o.worker == "") {
 		return false
 	}
 	return o.Entity == a.entity || strings.HasSuffix(a.entity, ":*") && strings.HasPrefix(o.Entity, a.entity[:len(a.entity)-1])
@@ -62,7 +62,7 @@ func (a *anomaly) before(marks []mark) []mark {
 func (a *anomaly) during(t time.Time) bool { return !t.Before(a.Since) && !t.After(a.end) }
 
 // summarize completes the timeline. cut is the time after which observations are lacking, or zero.
-func (a *anomaly) summarize(all []observation, cut time.Time, sources []entropy.EntropySource) *analysis.Timeline {
+func (a *anomaly) summarize(all []observation, cut time.Time, sources []analysis.EntropySource) *analysis.Timeline {
 	if !cut.IsZero() {
 		all = slices.DeleteFunc(all, func(o observation) bool { return o.At.After(cut) })
 		a.Cut = &cut
@@ -78,7 +78,7 @@ func (a *anomaly) summarize(all []observation, cut time.Time, sources []entropy.
 
 // horizon returns the time up to which the anomaly's events are known. An awaited event is known to be absent up to its
 // source's clock, because an import of old events says nothing about the present.
-func (a *anomaly) horizon(all []observation, sources []entropy.EntropySource) time.Time {
+func (a *anomaly) horizon(all []observation, sources []analysis.EntropySource) time.Time {
 	if a.Cut != nil {
 		return later(*a.Cut, a.Raised)
 	}
@@ -89,10 +89,10 @@ func (a *anomaly) horizon(all []observation, sources []entropy.EntropySource) ti
 		}
 	}
 	known := last
-	if i := slices.IndexFunc(sources, func(s entropy.EntropySource) bool { return s.System == system }); i >= 0 {
+	if i := slices.IndexFunc(sources, func(s analysis.EntropySource) bool { return s.System == system }); i >= 0 {
 		known = later(last, sources[i].Clock)
 	}
-	if c := a.Deviation.Channel; c == incident.Silent || c == entropy.ChannelStuck { // these are judged by the wall clock
+	if c := a.Deviation.Channel; c == incident.Silent || c == analysis.ChannelStuck { // these are judged by the wall clock
 		known = later(last, a.now)
 	}
 	switch {

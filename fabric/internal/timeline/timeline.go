@@ -17,9 +17,9 @@ import (
 
 // Ledger is the part of the embedded ledger that a [Reader] uses.
 type Ledger interface {
-	Events(ctx context.Context, f entropy.LedgerFilter) (entropy.LedgerPage, error)
+	Events(ctx context.Context, f entropy.LedgerFilter) (analysis.LedgerPage, error)
 	// Copies is like Events, but omits the events of jobs and the rows after the given one.
-	Copies(ctx context.Context, f entropy.LedgerFilter, through uint64) (entropy.LedgerPage, error)
+	Copies(ctx context.Context, f entropy.LedgerFilter, through uint64) (analysis.LedgerPage, error)
 	Last(ctx context.Context) (uint64, error)
 }
 
@@ -99,7 +99,7 @@ func choose(found []entropy.Deviation, entity, id string, now time.Time) *anomal
 	d := found[i]
 	a := &anomaly{family: familyOf(&d), method: methods[familyOf(&d)], named: map[string]bool{}, now: now, entity: d.EntityID, step: d.Step}
 	found = slices.DeleteFunc(found, func(x entropy.Deviation) bool { return x.EntityID != d.EntityID || familyOf(&x) != a.family })
-	for _, g := range entropy.GroupDeviations(found) {
+	for _, g := range analysis.GroupDeviations(found) {
 		if !d.At.Before(g.First) && !d.At.After(g.Last) {
 			if a.Deviation = g.Deviation; d.ID == id {
 				a.Deviation = d
@@ -122,7 +122,7 @@ func choose(found []entropy.Deviation, entity, id string, now time.Time) *anomal
 // the episode that its deviation's sentence describes, because normal numbers lie between the group's episodes.
 func (a *anomaly) includes(x *entropy.Deviation) bool {
 	d := &a.Deviation
-	if x.ID == d.ID || a.family != values && a.family != durations || entropy.IsPeerChannel(d.Channel) {
+	if x.ID == d.ID || a.family != values && a.family != durations || analysis.IsPeerChannel(d.Channel) {
 		return true
 	}
 	return !endsBefore(x, d.Window.From) && !endsBefore(d, x.Window.From) && (a.family != values || x.Direction == d.Direction)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 var day0 = time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
@@ -32,29 +33,29 @@ func worldOf(events []*entropy.Event, found ...entropy.Deviation) *world {
 	return &world{n: len(events), event: func(i int) *entropy.Event { return events[i] }, found: found}
 }
 
-func (w *world) page(f entropy.LedgerFilter, jobs bool) (p entropy.LedgerPage, err error) {
+func (w *world) page(f entropy.LedgerFilter, jobs bool) (p analysis.LedgerPage, err error) {
 	first := sort.Search(w.n, func(i int) bool { return !w.event(i).TS.Before(f.From) })
 	for i := max(first, int(f.After)); i < w.n && len(p.Entries) < f.Limit; i++ {
 		e, origin := w.event(i), "http:test"
 		if strings.HasPrefix(e.Type, "job.") {
-			origin = entropy.OriginJournal
+			origin = analysis.OriginJournal
 		}
 		if !f.To.IsZero() && !e.TS.Before(f.To) {
 			break
 		}
-		if (f.Entity == "" || f.Entity == e.EntityID) && (jobs || origin != entropy.OriginJournal) {
-			p.Entries, p.Next = append(p.Entries, entropy.LedgerEntry{Row: uint64(i + 1), ReceivedAt: e.TS, Origin: origin, Decoded: e}), uint64(i+1)
+		if (f.Entity == "" || f.Entity == e.EntityID) && (jobs || origin != analysis.OriginJournal) {
+			p.Entries, p.Next = append(p.Entries, analysis.LedgerEntry{Row: uint64(i + 1), ReceivedAt: e.TS, Origin: origin, Decoded: e}), uint64(i+1)
 		}
 	}
 	w.read += len(p.Entries)
 	return p, nil
 }
 
-func (w *world) Events(_ context.Context, f entropy.LedgerFilter) (entropy.LedgerPage, error) {
+func (w *world) Events(_ context.Context, f entropy.LedgerFilter) (analysis.LedgerPage, error) {
 	return w.page(f, true)
 }
 
-func (w *world) Copies(_ context.Context, f entropy.LedgerFilter, _ uint64) (entropy.LedgerPage, error) {
+func (w *world) Copies(_ context.Context, f entropy.LedgerFilter, _ uint64) (analysis.LedgerPage, error) {
 	return w.page(f, false)
 }
 
@@ -82,8 +83,8 @@ func (w *world) timeline(t *testing.T, id string, now time.Time) *analysis.Timel
 }
 
 func alarm(entity, step, channel string, from, at time.Time, examples ...string) entropy.Deviation {
-	return entropy.Deviation{ID: at.String(), EntityID: entity, CorrelationID: "win:", Open: true, DeviationAttrs: entropy.DeviationAttrs{
-		Step: step, Channel: channel, At: at, Window: entropy.TimeWindow{From: from, To: at}, Bounded: true, Examples: examples}}
+	return entropy.Deviation{ID: at.String(), EntityID: entity, CorrelationID: "win:", Open: true, DeviationAttrs: analysis.DeviationAttrs{
+		Step: step, Channel: channel, At: at, Window: analysis.TimeWindow{From: from, To: at}, Bounded: true, Examples: examples}}
 }
 
 func imported(entity, step, id string, at time.Time, attrs string) *entropy.Event {
@@ -95,7 +96,7 @@ func job(id, name, tenant, worker string, start time.Time, took time.Duration, e
 	on := fmt.Sprintf(`{"worker_id":%q,"assignment_id":%q,"reason":"exit"}`, worker, id)
 	all := []*entropy.Event{
 		imported("job:"+id, entropy.JobSubmitted, "", day0, fmt.Sprintf(`{"number":1,"state":"pending","spec":{"name":%q,"tenant":%q}}`, name, tenant)),
-		imported("job:"+id, entropy.JobAssigned, "", start, on), imported("job:"+id, entropy.JobStarted, "", start, on),
+		imported("job:"+id, entropy.JobAssigned, "", start, on), imported("job:"+id, jobs.JobStarted, "", start, on),
 	}
 	if end != "" {
 		all = append(all, imported("job:"+id, end, "", start.Add(took), on))

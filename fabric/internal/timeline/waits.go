@@ -59,7 +59,7 @@ func (a *anomaly) reported() (waits []analysis.TimelineWait) {
 	for i := range a.members { // newest first, so the last report of a wait counts
 		d := &a.members[i]
 		w := analysis.TimelineWait{Case: d.CaseID(), From: d.Window.From, To: later(d.At, a.To), Came: d.Ended == analyzer.EndedCame, Overdue: true}
-		if d.Channel == entropy.ChannelStuck {
+		if d.Channel == analysis.ChannelStuck {
 			w.Case, w.From = d.EntityID, cmp.Or(a.started, w.From)
 		}
 		if d.EndedAt != nil && d.Ended != "worse" {

@@ -21,6 +21,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // Teller builds and exports spans.
@@ -54,15 +56,15 @@ func (t *Teller) Close(ctx context.Context) error { return t.provider.Shutdown(c
 
 // Follow exports the jobs and actions that ended in a committed batch. It does not block: spans are dropped if the
 // exporter falls behind.
-func (t *Teller) Follow(batch []entropy.Change) {
+func (t *Teller) Follow(batch []core.Change) {
 	for i := range batch {
 		switch state := batch[i].State.(type) {
 		case *entropy.Job:
 			if before, ok := batch[i].Before.(*entropy.Job); state.State.Terminal() && (!ok || !before.State.Terminal()) {
 				t.job(state)
 			}
-		case *entropy.Action:
-			if before, ok := batch[i].Before.(*entropy.Action); state.State.Terminal() && (!ok || before == nil || !before.State.Terminal()) {
+		case *actions.Action:
+			if before, ok := batch[i].Before.(*actions.Action); state.State.Terminal() && (!ok || before == nil || !before.State.Terminal()) {
 				t.action(state)
 			}
 		}
@@ -153,7 +155,7 @@ func (t *Teller) job(j *entropy.Job) {
 }
 
 // action exports the spans of a finished action. An action on a job joins the trace with that job's [TraceID].
-func (t *Teller) action(a *entropy.Action) {
+func (t *Teller) action(a *actions.Action) {
 	ctx := context.Background()
 	if kind, id := entropy.SplitEntity(a.Target); kind == entropy.KindJob {
 		h := hashed("job:" + id)
@@ -161,7 +163,7 @@ func (t *Teller) action(a *entropy.Action) {
 			SpanID: trace.SpanID(h[16:24]), TraceFlags: trace.FlagsSampled, Remote: true}))
 	}
 	end, bad := value(a.FinishedAt, a.CreatedAt), ""
-	if a.State == entropy.ActionFailed {
+	if a.State == actions.ActionFailed {
 		bad = cmp.Or(a.Message, string(a.Reason))
 	}
 	ctx = t.span(named(ctx, "action:%s", a.ID), "action "+a.Spec.Command, a.CreatedAt, end, bad, attribute.String("entropy.action", string(a.ID)),

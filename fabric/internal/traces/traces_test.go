@@ -12,6 +12,9 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 var noon = time.Date(2026, 3, 12, 12, 0, 0, 0, time.UTC)
@@ -21,7 +24,7 @@ func at(s int) *time.Time { return new(noon.Add(time.Duration(s) * time.Second))
 func ended(id string, env map[string]string) *entropy.Job {
 	return &entropy.Job{ID: entropy.JobID(id), State: entropy.Succeeded, Spec: entropy.JobSpec{Name: "train", Env: env}, Attempt: 2, CreatedAt: noon, FinishedAt: at(100), Attempts: []entropy.Attempt{
 		{Number: 1, WorkerID: "lab-2", AssignedAt: *at(10), StartedAt: at(10), EndedAt: at(40), End: entropy.EndLost, Message: "silent", Waited: "no GPU"},
-		{Number: 2, WorkerID: "lab-4", AssignedAt: *at(41), StartedAt: at(42), EndedAt: at(100), End: entropy.EndSucceeded, Usage: &entropy.Usage{Wall: entropy.Duration(50 * time.Second)}},
+		{Number: 2, WorkerID: "lab-4", AssignedAt: *at(41), StartedAt: at(42), EndedAt: at(100), End: entropy.EndSucceeded, Usage: &jobs.Usage{Wall: entropy.Duration(50 * time.Second)}},
 	}}
 }
 
@@ -30,10 +33,10 @@ func TestOneTrace(t *testing.T) {
 	spans := tracetest.NewInMemoryExporter()
 	teller := newTeller(sdk.WithSyncer(spans))
 	j := ended("job-1", nil)
-	teller.Follow([]entropy.Change{
+	teller.Follow([]core.Change{
 		{Before: &entropy.Job{State: entropy.Running}, State: j},
 		{Before: j, State: j}, // a change after the job's end adds no spans
-		{State: &entropy.Action{ID: "act-1", State: entropy.ActionSucceeded, Spec: entropy.ActionSpec{Command: "notify"}, Target: "job:job-1", CreatedAt: *at(101), FinishedAt: at(103)}},
+		{State: &actions.Action{ID: "act-1", State: entropy.ActionSucceeded, Spec: actions.ActionSpec{Command: "notify"}, Target: "job:job-1", CreatedAt: *at(101), FinishedAt: at(103)}},
 	})
 	got := map[string][2]time.Duration{}
 	root := ""
@@ -62,7 +65,7 @@ func TestOneTrace(t *testing.T) {
 
 	spans.Reset()
 	const trace = "4bf92f3577b34da6a3ce929d0e0e4736"
-	teller.Follow([]entropy.Change{{State: ended("job-2", map[string]string{"TRACEPARENT": "00-" + trace + "-00f067aa0ba902b7-01"})}})
+	teller.Follow([]core.Change{{State: ended("job-2", map[string]string{"TRACEPARENT": "00-" + trace + "-00f067aa0ba902b7-01"})}})
 	for _, s := range spans.GetSpans() {
 		if s.SpanContext.TraceID().String() != trace {
 			t.Errorf("%s is not in its submitter's trace", s.Name)
@@ -85,7 +88,7 @@ func TestCollector(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	teller.Follow([]entropy.Change{{State: ended("job-1", nil)}})
+	teller.Follow([]core.Change{{State: ended("job-1", nil)}})
 	if err := teller.Close(context.Background()); err != nil {
 		t.Fatal(err)
 	}

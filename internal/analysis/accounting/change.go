@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Change calls add with the amounts by which a change to a job alters [Past]. before is nil for a new job. Amounts are
@@ -58,7 +59,7 @@ func lastSaved(t *entropy.Attempt, before, after *entropy.Job) time.Time {
 			continue
 		}
 		for _, c := range slices.Backward(j.Checkpoints) {
-			if entropy.AttemptOf(c.AssignmentID) == t.AssignmentID {
+			if jobs.AttemptOf(c.AssignmentID) == t.AssignmentID {
 				return c.At
 			}
 		}

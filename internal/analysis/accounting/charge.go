@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Key identifies one hour of one user's work on one worker.
@@ -14,7 +15,7 @@ type Key struct {
 	Principal, Tenant, Queue, Worker string
 }
 
-// Totals are the figures of an [entropy.UsageRow] that can be added; times are in seconds.
+// Totals are the figures of an [service.UsageRow] that can be added; times are in seconds.
 // The journal stores them in the order of [Columns].
 type Totals [len(Columns)]float64
 
@@ -45,11 +46,11 @@ func (t Totals) Plus(o Totals) Totals {
 // NeedsEvents reports whether a job's record lacks something that [Past] needs: old attempts,
 // or the checkpoints of failed ones.
 func NeedsEvents(j *entropy.Job) bool {
-	return len(j.Attempts) >= entropy.MaxAttemptsKept-1 || j.Spec.Named != nil || j.Spec.Checkpoint != nil && slices.ContainsFunc(j.Attempts, wasted)
+	return len(j.Attempts) >= jobs.MaxAttemptsKept-1 || j.Spec.Named != nil || j.Spec.Checkpoint != nil && slices.ContainsFunc(j.Attempts, wasted)
 }
 
 func wasted(t entropy.Attempt) bool {
-	return t.End == entropy.EndFailed || t.End == entropy.EndLost || t.End == entropy.EndPreempted && t.Stuck
+	return t.End == jobs.EndFailed || t.End == entropy.EndLost || t.End == jobs.EndPreempted && t.Stuck
 }
 
 // History reconstructs, from a job's events, the attempts and checkpoint times that the job's record no longer holds.
@@ -65,7 +66,7 @@ func (h *History) Add(event entropy.Event) error {
 	if event.Version != h.job.Version+1 {
 		return nil
 	}
-	e, err := entropy.DecodeJobEvent(event)
+	e, err := jobs.DecodeJobEvent(event)
 	if err != nil {
 		return err
 	}
@@ -76,8 +77,8 @@ func (h *History) Add(event entropy.Event) error {
 		for _, t := range h.job.Attempts {
 			h.attempts[t.AssignmentID] = t
 		}
-	case entropy.JobCheckpointed:
-		h.saved[entropy.AttemptOf(e.Attrs.AssignmentID)] = e.TS
+	case jobs.JobCheckpointed:
+		h.saved[jobs.AttemptOf(e.Attrs.AssignmentID)] = e.TS
 	}
 	return h.job.Apply(e)
 }
@@ -116,7 +117,7 @@ func Running(j *entropy.Job, now time.Time, add func(Key, Totals)) {
 }
 
 func keyOf(j *entropy.Job, t *entropy.Attempt) Key {
-	return Key{Principal: j.Principal, Tenant: j.TenantName(), Queue: cmp.Or(j.SpecOf(t).Queue, entropy.DefaultQueue), Worker: string(t.WorkerID)}
+	return Key{Principal: j.Principal, Tenant: j.TenantName(), Queue: cmp.Or(j.SpecOf(t).Queue, jobs.DefaultQueue), Worker: string(t.WorkerID)}
 }
 
 // chargeStart counts a started attempt and its wait.
@@ -124,7 +125,7 @@ func chargeStart(j *entropy.Job, earlier []entropy.Attempt, t *entropy.Attempt, 
 	ready := &j.CreatedAt // when the attempt began to wait; nil if the job itself requested the delay
 	for _, e := range slices.Backward(earlier) {
 		if e.StartedAt != nil {
-			if ready = e.EndedAt; e.End == entropy.EndSnoozed || j.Spec.Actor && !wasted(e) {
+			if ready = e.EndedAt; e.End == jobs.EndSnoozed || j.Spec.Actor && !wasted(e) {
 				ready = nil
 			}
 			break

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -22,12 +23,12 @@ var groupings = map[string]func(Key) string{
 
 // Report sums the hourly usage totals that match a query.
 type Report struct {
-	entropy.UsageQuery // with defaults applied and times rounded
+	service.UsageQuery // with defaults applied and times rounded
 	groups             map[string]Totals
 }
 
 // NewReport returns an empty report, or CodeInvalid.
-func NewReport(q entropy.UsageQuery, now time.Time) (*Report, error) {
+func NewReport(q service.UsageQuery, now time.Time) (*Report, error) {
 	if q.By = cmp.Or(q.By, "user"); groupings[q.By] == nil {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "cannot group usage by %.40q", q.By).WithHint("use user, tenant, queue or worker")
 	}
@@ -54,8 +55,8 @@ func (r *Report) Add(k Key, t Totals) {
 }
 
 // Result returns the rows and their total.
-func (r *Report) Result() entropy.UsageReport {
-	out := entropy.UsageReport{By: r.By, Since: r.Since.UTC(), Until: r.Until.UTC(), Rows: []entropy.UsageRow{}}
+func (r *Report) Result() service.UsageReport {
+	out := service.UsageReport{By: r.By, Since: r.Since.UTC(), Until: r.Until.UTC(), Rows: []service.UsageRow{}}
 	var total Totals
 	for _, name := range slices.Sorted(maps.Keys(r.groups)) {
 		out.Rows, total = append(out.Rows, r.groups[name].row(name)), total.Plus(r.groups[name])
@@ -64,10 +65,10 @@ func (r *Report) Result() entropy.UsageReport {
 	return out
 }
 
-func (t Totals) row(name string) entropy.UsageRow {
+func (t Totals) row(name string) service.UsageRow {
 	round := func(x float64) float64 { return math.Round(x*1e9) / 1e9 } // rounding hides floating-point differences due to the order of addition
 	hours := func(i int) float64 { return round(max(0, t[i]) / 3600) }
-	r := entropy.UsageRow{Name: name, Attempts: int64(t[attempts]), WaitHours: hours(wait),
+	r := service.UsageRow{Name: name, Attempts: int64(t[attempts]), WaitHours: hours(wait),
 		CPUHours: hours(cpu), CPUMeasuredHours: hours(cpuMeasured), CPULostHours: hours(cpuLost),
 		GPUHours: hours(gpu), GPUMeasuredHours: hours(gpuMeasured), GPULostHours: hours(gpuLost)}
 	if t[cpuMeasured] > 0 {

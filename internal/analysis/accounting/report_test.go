@@ -7,19 +7,21 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // A job on two hosts waits an hour and runs from 1:30. It saves at 2:00, one host falls silent at 2:30, and the other stops at 3:30.
 func TestReport(t *testing.T) {
 	at := func(hours float64) *time.Time { return new(time.Unix(int64(3600*hours), 0)) }
-	stopped := entropy.JobMember{WorkerID: "a", Resources: entropy.Resources{"cpu": 4 * entropy.Unit}, GPUs: []entropy.GPUShare{{Amount: entropy.Unit}}, EndedAt: at(3.5)}
+	stopped := jobs.JobMember{WorkerID: "a", Resources: entropy.Resources{"cpu": 4 * entropy.Unit}, GPUs: []jobs.GPUShare{{Amount: entropy.Unit}}, EndedAt: at(3.5)}
 	lost := stopped
 	lost.WorkerID, lost.End, lost.SilentSince = "b", entropy.EndLost, at(2.5)
-	stopped.End = entropy.EndPreempted
-	stopped.Usage = &entropy.Usage{UserCPU: entropy.Duration(6 * time.Hour), Sampled: &entropy.Sample{GPUs: []entropy.GPUSample{{Busy: new(0.5)}}}}
+	stopped.End = jobs.EndPreempted
+	stopped.Usage = &jobs.Usage{UserCPU: entropy.Duration(6 * time.Hour), Sampled: &jobs.Sample{GPUs: []jobs.GPUSample{{Busy: new(0.5)}}}}
 	j := &entropy.Job{CreatedAt: *at(0), EligibleAt: at(0.5),
-		Attempts: []entropy.Attempt{{AssignmentID: "x", WorkerID: "a", StartedAt: at(1.5), EndedAt: at(3.5), End: entropy.EndLost, Members: []entropy.JobMember{stopped, lost}}}}
-	report := func(q entropy.UsageQuery) entropy.UsageReport {
+		Attempts: []entropy.Attempt{{AssignmentID: "x", WorkerID: "a", StartedAt: at(1.5), EndedAt: at(3.5), End: entropy.EndLost, Members: []jobs.JobMember{stopped, lost}}}}
+	report := func(q service.UsageQuery) service.UsageReport {
 		r, err := NewReport(q, *at(9))
 		if err != nil {
 			t.Fatal(err)
@@ -27,14 +29,14 @@ func TestReport(t *testing.T) {
 		charge(j, &History{saved: map[entropy.AssignmentID]time.Time{"x": *at(2)}}, *at(9), r.Add)
 		return r.Result()
 	}
-	want := entropy.UsageRow{Name: "total", Attempts: 1, WaitHours: 1,
+	want := service.UsageRow{Name: "total", Attempts: 1, WaitHours: 1,
 		CPUHours: 12, CPUMeasuredHours: 8, CPUUsedHours: new(6.0), CPUEfficiency: new(0.75), CPULostHours: 8,
 		GPUHours: 3, GPUMeasuredHours: 2, GPUUsedHours: new(1.0), GPUEfficiency: new(0.5), GPULostHours: 2}
-	if got := report(entropy.UsageQuery{By: "worker"}); !reflect.DeepEqual(got.Total, want) || got.Rows[1].CPUUsedHours != nil {
+	if got := report(service.UsageQuery{By: "worker"}); !reflect.DeepEqual(got.Total, want) || got.Rows[1].CPUUsedHours != nil {
 		text, _ := json.Marshal(got)
 		t.Errorf("report: %s", text)
 	}
-	if a, b := report(entropy.UsageQuery{Until: *at(2.2)}).Total, report(entropy.UsageQuery{Since: *at(2.2)}).Total; a.CPUHours != 4 || b.CPUHours != 8 {
+	if a, b := report(service.UsageQuery{Until: *at(2.2)}).Total, report(service.UsageQuery{Since: *at(2.2)}).Total; a.CPUHours != 4 || b.CPUHours != 8 {
 		t.Errorf("adjacent periods have %v and %v CPU hours", a.CPUHours, b.CPUHours)
 	}
 	if s := Summary(&j.Attempts[0]); s.CPUTime != nil || MeanBusy(s.GPUs) != nil {
@@ -45,8 +47,8 @@ func TestReport(t *testing.T) {
 func TestAnOutageIsNotCharged(t *testing.T) {
 	start := time.Unix(0, 0)
 	end := start.Add(5 * time.Hour)
-	j := &entropy.Job{Attempts: []entropy.Attempt{{StartedAt: &start, EndedAt: &end, End: entropy.EndFailed, GPUs: []entropy.GPUShare{{Amount: entropy.Unit}},
-		Usage: &entropy.Usage{Wall: entropy.Duration(15 * time.Second), Sampled: &entropy.Sample{GPUs: []entropy.GPUSample{{Busy: new(1.0)}}}}}}}
+	j := &entropy.Job{Attempts: []entropy.Attempt{{StartedAt: &start, EndedAt: &end, End: jobs.EndFailed, GPUs: []jobs.GPUShare{{Amount: entropy.Unit}},
+		Usage: &jobs.Usage{Wall: entropy.Duration(15 * time.Second), Sampled: &jobs.Sample{GPUs: []jobs.GPUSample{{Busy: new(1.0)}}}}}}}
 	var sum Totals
 	charge(j, new(History), end, func(_ Key, part Totals) { sum = sum.Plus(part) })
 	for _, column := range []int{cpu, cpuLost, gpu, gpuMeasured, gpuUsed, gpuLost} {
@@ -58,11 +60,11 @@ func TestAnOutageIsNotCharged(t *testing.T) {
 
 func TestAMemberThatEndsEarlyKeepsItsReservation(t *testing.T) {
 	start := time.Unix(0, 0)
-	member := func(ran time.Duration) entropy.JobMember {
-		return entropy.JobMember{End: entropy.EndSucceeded, EndedAt: new(start.Add(ran)), GPUs: []entropy.GPUShare{{Amount: entropy.Unit}},
-			Usage: &entropy.Usage{Wall: entropy.Duration(ran), UserCPU: entropy.Duration(ran), Sampled: &entropy.Sample{GPUs: []entropy.GPUSample{{Busy: new(1.0)}}}}}
+	member := func(ran time.Duration) jobs.JobMember {
+		return jobs.JobMember{End: entropy.EndSucceeded, EndedAt: new(start.Add(ran)), GPUs: []jobs.GPUShare{{Amount: entropy.Unit}},
+			Usage: &jobs.Usage{Wall: entropy.Duration(ran), UserCPU: entropy.Duration(ran), Sampled: &jobs.Sample{GPUs: []jobs.GPUSample{{Busy: new(1.0)}}}}}
 	}
-	members := []entropy.JobMember{member(10 * time.Second), member(40 * time.Second)}
+	members := []jobs.JobMember{member(10 * time.Second), member(40 * time.Second)}
 	j := &entropy.Job{CreatedAt: start, Attempts: []entropy.Attempt{{StartedAt: &start, End: entropy.EndSucceeded, Members: members}}}
 	var sum Totals
 	charge(j, new(History), start.Add(time.Hour), func(_ Key, part Totals) { sum = sum.Plus(part) })

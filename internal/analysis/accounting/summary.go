@@ -6,15 +6,16 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Units converts an amount to CPUs, GPUs or bytes.
 func Units(a entropy.Amount) float64 { return float64(a) / float64(entropy.Unit) }
 
 // Summary returns what an ended attempt used on all its hosts: CPUs is the mean, and Memory the sum of the hosts' peaks.
-func Summary(t *entropy.Attempt) (s entropy.Sample) {
+func Summary(t *entropy.Attempt) (s jobs.Sample) {
 	if len(t.Members) > 0 {
-		var all []entropy.Sample
+		var all []jobs.Sample
 		var wall entropy.Duration
 		for _, host := range t.PerHost() {
 			if all = append(all, Summary(&host)); host.Usage != nil {
@@ -39,17 +40,17 @@ func Summary(t *entropy.Attempt) (s entropy.Sample) {
 	}
 	if len(s.GPUs) == 0 {
 		for _, share := range t.GPUs {
-			s.GPUs = append(s.GPUs, entropy.GPUSample{Index: share.Index})
+			s.GPUs = append(s.GPUs, jobs.GPUSample{Index: share.Index})
 		}
 	}
 	return s
 }
 
 // Sum adds the samples of one or more hosts.
-func Sum(all []entropy.Sample) entropy.Sample {
+func Sum(all []jobs.Sample) jobs.Sample {
 	sum := all[0]
 	for _, s := range all[1:] {
-		sum = entropy.Sample{CPUs: plus(sum.CPUs, s.CPUs), CPUTime: plus(sum.CPUTime, s.CPUTime), Memory: plus(sum.Memory, s.Memory),
+		sum = jobs.Sample{CPUs: plus(sum.CPUs, s.CPUs), CPUTime: plus(sum.CPUTime, s.CPUTime), Memory: plus(sum.Memory, s.Memory),
 			Read: plus(sum.Read, s.Read), Written: plus(sum.Written, s.Written), Output: plus(sum.Output, s.Output), GPUs: slices.Concat(sum.GPUs, s.GPUs)}
 	}
 	return sum
@@ -63,7 +64,7 @@ func plus[N ~int64 | ~float64](a, b *N) *N {
 }
 
 // MeanBusy returns the mean utilization of GPUs, or nil if there are none or one is unknown.
-func MeanBusy(gpus []entropy.GPUSample) *float64 {
+func MeanBusy(gpus []jobs.GPUSample) *float64 {
 	sum := new(0.0)
 	for _, g := range gpus {
 		sum = plus(sum, g.Busy)
@@ -76,9 +77,9 @@ func MeanBusy(gpus []entropy.GPUSample) *float64 {
 
 // MeasuredGPUs sums an attempt's GPU shares, counting only those that have a utilization sample. It returns the plain
 // sum and the sum weighted by utilization, both in GPUs.
-func MeasuredGPUs(shares []entropy.GPUShare, samples []entropy.GPUSample) (measured, busy float64) {
+func MeasuredGPUs(shares []jobs.GPUShare, samples []jobs.GPUSample) (measured, busy float64) {
 	for _, share := range shares {
-		if i := slices.IndexFunc(samples, func(g entropy.GPUSample) bool { return g.Index == share.Index && g.Busy != nil }); i >= 0 {
+		if i := slices.IndexFunc(samples, func(g jobs.GPUSample) bool { return g.Index == share.Index && g.Busy != nil }); i >= 0 {
 			measured += Units(share.Amount)
 			busy += Units(share.Amount) * min(max(*samples[i].Busy, 0), 1)
 		}

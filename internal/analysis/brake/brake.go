@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // ID is a hash that identifies either a user or a group of similar jobs. Such a group is called a "work"; see [KeyOf].
@@ -46,7 +47,7 @@ func KeyOf(j *entropy.Job) Key {
 // User returns the person who owns a job. Tokens, schedules and rules all count as the user "", because each may run
 // too few jobs to show that a worker is failing.
 func User(j *entropy.Job) string {
-	if name, ok := strings.CutPrefix(j.Principal, string(entropy.RolePerson)+":"); ok {
+	if name, ok := strings.CutPrefix(j.Principal, string(core.RolePerson)+":"); ok {
 		return name
 	}
 	return ""

@@ -8,15 +8,16 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 const (
 	// Origin is the ledger origin of the events that a removal records.
 	Origin = "imports"
 	// RemovedType is the type of the audit event of a removal or replacement. It precedes the events that are stored again.
-	RemovedType = entropy.FindingPrefix + "import_removed"
+	RemovedType = core.FindingPrefix + "import_removed"
 	// BackfilledType takes its place when an import is put before the newer imports of its source.
-	BackfilledType = entropy.FindingPrefix + "import_backfilled"
+	BackfilledType = core.FindingPrefix + "import_backfilled"
 	// ReanalyzedTag marks a finding that repeats a withdrawn one. Its value is the [Reported.Age] of that one.
 	ReanalyzedTag = "reanalyzed"
 	// ArrivedTag marks a finding in the new part of a regular export. Its value is the time when that export arrived.
@@ -67,9 +68,9 @@ type Store interface {
 type Recorder interface {
 	// RecordImport stores events and dead letters in one transaction. It returns a result for each event, and the IDs of
 	// the dead letters, which are nil while the import holds its records back.
-	RecordImport(ctx context.Context, id int64, at time.Time, obs []entropy.Observation, dead []entropy.DeadItem) ([]entropy.IngestResult, []int64, error)
+	RecordImport(ctx context.Context, id int64, at time.Time, obs []analysis.Observation, dead []analysis.DeadItem) ([]analysis.IngestResult, []int64, error)
 	// Differences returns, for each event, its [Difference] from the stored event with its ID, or "" if there is none.
-	Differences(ctx context.Context, at time.Time, obs []entropy.Observation) ([]string, error)
+	Differences(ctx context.Context, at time.Time, obs []analysis.Observation) ([]string, error)
 }
 
 // Remover tells a mirror which rows a ledger has removed.
@@ -88,13 +89,13 @@ type Removal struct {
 
 // External reports whether a row with the given origin came from another system.
 func External(origin string) bool {
-	return origin != entropy.OriginJournal && origin != "analyzer" && origin != "rules" && origin != Origin
+	return origin != analysis.OriginJournal && origin != "analyzer" && origin != "rules" && origin != Origin
 }
 
 // KindOf returns "KIND:*" for an entity.
 func KindOf(entity string) string {
 	kind, _ := entropy.SplitEntity(entity)
-	return entropy.Entity(kind, "*")
+	return core.Entity(kind, "*")
 }
 
 // SourceOf returns the entity under which the analyzer reports an event's source.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 func TestRows(t *testing.T) {
@@ -55,15 +56,15 @@ func TestWithdrawal(t *testing.T) {
 		after              time.Duration
 		want               bool
 	}{
-		{entropy.EntropyDeviation, "host:a", "an earlier import's", 0, false},
-		{entropy.EntropyDeviation, "host:a", "", -time.Hour, false},
-		{entropy.EntropyRecovered, "host:a", "", 0, false},
-		{entropy.EntropyDeviation, "host:a", "", time.Hour, true},
-		{entropy.EntropyDeviation, "host:other", "", time.Hour, false},
-		{entropy.EntropyDeviation, "host:live", "", time.Hour, false},
-		{entropy.EntropyDeviation, "host:live", "b", 0, true},
-		{entropy.EntropyRecovered, "host:live", "", 0, true},
-		{entropy.EntropyMuted, "host:a", "", 0, false},
+		{analysis.EntropyDeviation, "host:a", "an earlier import's", 0, false},
+		{analysis.EntropyDeviation, "host:a", "", -time.Hour, false},
+		{analysis.EntropyRecovered, "host:a", "", 0, false},
+		{analysis.EntropyDeviation, "host:a", "", time.Hour, true},
+		{analysis.EntropyDeviation, "host:other", "", time.Hour, false},
+		{analysis.EntropyDeviation, "host:live", "", time.Hour, false},
+		{analysis.EntropyDeviation, "host:live", "b", 0, true},
+		{analysis.EntropyRecovered, "host:live", "", 0, true},
+		{analysis.EntropyMuted, "host:a", "", 0, false},
 	} {
 		e := entropy.Event{Type: c.typ, EntityID: c.entity, CausationID: c.cause, TS: at.Add(c.after), Attrs: []byte(`{"channel":"missing"}`)}
 		if w.Withdraws(&e) != c.want {
@@ -78,7 +79,7 @@ func TestWithdrawal(t *testing.T) {
 func TestOnlyWithdrawnFindingsAreRepeats(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	alarm := func(entity, cause string, age time.Duration) *entropy.Event {
-		return &entropy.Event{Type: entropy.EntropyDeviation, EntityID: entity, CausationID: cause, TS: now.Add(-age),
+		return &entropy.Event{Type: analysis.EntropyDeviation, EntityID: entity, CausationID: cause, TS: now.Add(-age),
 			Tags: map[string]string{}, Attrs: []byte(`{"step":"done","channel":"outcome","bounded":true}`)}
 	}
 	w := NewWithdrawal()

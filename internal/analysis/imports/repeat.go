@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 const (
@@ -25,7 +26,7 @@ type Reported struct {
 }
 
 func reported(e *entropy.Event, received time.Time) Reported {
-	var d entropy.DeviationAttrs
+	var d analysis.DeviationAttrs
 	_ = json.Unmarshal(e.Attrs, &d) // the analyzer wrote it
 
 	kind, name := entropy.SplitEntity(e.EntityID) // the kind, and the beginning of the step, may be the source's name
@@ -92,7 +93,7 @@ func Repeats(e *entropy.Event, maxAge time.Duration) bool {
 
 // Note remembers a withdrawn event, and when the ledger had received it.
 func (w *Withdrawal) Note(e *entropy.Event, received time.Time) {
-	if e.Type == entropy.EntropyDeviation {
+	if e.Type == analysis.EntropyDeviation {
 		w.reported = append(w.reported, reported(e, received))
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 )
 
@@ -55,25 +57,25 @@ func (w *Withdrawal) TakeExpired(entity string) {
 // Withdraws reports whether one of the analyzer's events must go. Mutes and other decisions of users stay.
 func (w *Withdrawal) Withdraws(e *entropy.Event) bool {
 	switch e.Type {
-	case entropy.EntropyDeviation, entropy.EntropySourceSilent:
-		if entropy.IsPeerChannel(e.Tags["channel"]) || !w.derived(e) {
+	case analysis.EntropyDeviation, analysis.EntropySourceSilent:
+		if analysis.IsPeerChannel(e.Tags["channel"]) || !w.derived(e) {
 			return false
 		}
-		if w.alarms[alarmKey(e)] = true; e.Type == entropy.EntropyDeviation {
+		if w.alarms[alarmKey(e)] = true; e.Type == analysis.EntropyDeviation {
 			w.open[alarmKey(e)] = *e
 			w.Count++
 		}
 		return true
-	case entropy.EntropyRecovered:
+	case analysis.EntropyRecovered:
 		delete(w.open, alarmKey(e))
 		return w.alarms[alarmKey(e)]
-	case entropy.EntropyPredicted:
+	case analysis.EntropyPredicted:
 		return w.derived(e)
-	case entropy.EntropyPhi:
-		var hour entropy.PhiAttrs
+	case analysis.EntropyPhi:
+		var hour analysis.PhiAttrs
 		only := json.Unmarshal(e.Attrs, &hour) == nil && len(hour.Kinds) > 0
 		for kind := range hour.Kinds {
-			only = only && w.derived(&entropy.Event{EntityID: entropy.Entity(kind, "*"), TS: e.TS})
+			only = only && w.derived(&entropy.Event{EntityID: core.Entity(kind, "*"), TS: e.TS})
 		}
 		return only
 	}
@@ -103,12 +105,12 @@ const WithdrawnOutcome = "it was withdrawn, because its events were corrected or
 func (w *Withdrawal) Ends(now time.Time) (ends []entropy.Event) {
 	for _, key := range slices.Sorted(maps.Keys(w.open)) {
 		e := w.open[key]
-		var d entropy.DeviationAttrs
+		var d analysis.DeviationAttrs
 		if json.Unmarshal(e.Attrs, &d) != nil || !incident.Lasts(d.Channel, d.Bounded && !d.Sensitive) {
 			continue
 		}
-		attrs, _ := json.Marshal(entropy.RecoveredAttrs{Step: d.Step, Channel: d.Channel, At: now, From: d.Window.From, How: "forgotten"}) // cannot fail
-		ends = append(ends, entropy.Event{Type: entropy.EntropyRecovered, EntityID: e.EntityID, CorrelationID: e.CorrelationID, CausationID: e.ID,
+		attrs, _ := json.Marshal(analysis.RecoveredAttrs{Step: d.Step, Channel: d.Channel, At: now, From: d.Window.From, How: "forgotten"}) // cannot fail
+		ends = append(ends, entropy.Event{Type: analysis.EntropyRecovered, EntityID: e.EntityID, CorrelationID: e.CorrelationID, CausationID: e.ID,
 			Tags: map[string]string{"step": d.Step, "channel": d.Channel, "outcome": WithdrawnOutcome}, Attrs: attrs})
 	}
 	return ends

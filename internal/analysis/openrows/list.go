@@ -15,10 +15,12 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // Type is the type of the events that hold a list. Its prefix keeps them out of baselines and counts, also in earlier releases.
-const Type = entropy.FindingPrefix + "open_rows"
+const Type = core.FindingPrefix + "open_rows"
 
 const (
 	// MaxRows limits the open rows of a source.
@@ -26,7 +28,7 @@ const (
 	// maxListed limits a list, which also has the rows that have just ended.
 	maxListed = 2 * MaxRows
 	// partBytes is the size at which a list continues in another event.
-	partBytes = entropy.MaxObservation / 2
+	partBytes = analysis.MaxObservation / 2
 )
 
 // Row is an open row.
@@ -82,7 +84,7 @@ func (l *List) Events(kind string) []json.RawMessage {
 	}
 	events := make([]json.RawMessage, len(parts))
 	for i, rows := range parts {
-		events[i], _ = json.Marshal(map[string]any{"id": fmt.Sprint(l.ID, "-", i+1), "ts": l.At, "event_type": Type, "entity_id": entropy.Entity(kind, "*"),
+		events[i], _ = json.Marshal(map[string]any{"id": fmt.Sprint(l.ID, "-", i+1), "ts": l.At, "event_type": Type, "entity_id": core.Entity(kind, "*"),
 			"correlation_id": Correlation(l.Source), "source": map[string]string{"system": l.Source}, "attrs": Part{l.ID, i + 1, len(parts), rows}})
 	}
 	return events

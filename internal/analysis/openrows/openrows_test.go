@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 func day(n int) time.Time { return time.Date(2026, 1, n, 0, 0, 0, 0, time.UTC) }
@@ -116,7 +117,7 @@ func TestLongList(t *testing.T) {
 	var events []*entropy.Event
 	for _, text := range list.Events("a") {
 		e := new(entropy.Event)
-		if err := json.Unmarshal(text, e); err != nil || len(text) > entropy.MaxObservation {
+		if err := json.Unmarshal(text, e); err != nil || len(text) > analysis.MaxObservation {
 			t.Fatal(len(text), err)
 		}
 		events = append(events, e)

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // adopted is the behavior that a user has accepted as normal for a worker. Its fields are saved.
@@ -54,16 +56,16 @@ func (a *alarm) isAbout(entity, step string) bool {
 	switch {
 	case a == nil || step != "attempt" && step != a.step():
 		return false
-	case a.Channel == entropy.ChannelStuck:
-		return entity == entropy.Entity(entropy.KindJob, string(a.Job)) || a.name != "" && entity == entropy.Entity("jobs", a.name)
+	case a.Channel == analysis.ChannelStuck:
+		return entity == core.Entity(entropy.KindJob, string(a.Job)) || a.name != "" && entity == core.Entity("jobs", a.name)
 	}
-	return entity == entropy.Entity(entropy.KindWorker, string(a.Worker))
+	return entity == core.Entity(core.KindWorker, string(a.Worker))
 }
 
 // restoreAdoption replays the event that ended a running attempt's alarm. If a user had accepted the attempt's
 // duration as normal, it marks the attempt as adopted.
 func (m *Monitor) restoreAdoption(e *entropy.Event) {
-	var r entropy.RecoveredAttrs
+	var r analysis.RecoveredAttrs
 	_, id := entropy.SplitEntity(e.EntityID)
 	if a := m.running[entropy.JobID(id)]; a != nil && string(a.id) == e.Tags["assignment"] && json.Unmarshal(e.Attrs, &r) == nil {
 		a.adopted = r.How == endedAdopted

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -137,7 +138,7 @@ func (m *Monitor) quarantined(s *seat, q *entropy.Restriction) {
 // mirror keeps a worker's quarantine in step with r, if r's failures are among those that caused it. It copies the
 // pause between trial jobs, the time of the next one, and the number that must still succeed.
 func (m *Monitor) mirror(r *record) {
-	if q := m.restriction(r.seat, entropy.RestrictQuarantined); q != nil && q.Probation > 0 && r.accused() {
+	if q := m.restriction(r.seat, jobs.RestrictQuarantined); q != nil && q.Probation > 0 && r.accused() {
 		next := *q
 		if next.Until, next.Pause, next.Probation = r.Until, entropy.Duration(r.Pause), r.Trials-r.Credit/fullCredit; next != *q {
 			m.change(r.seat, next)
@@ -149,7 +150,7 @@ func (m *Monitor) mirror(r *record) {
 // failover or an upgrade. Otherwise it returns nil. Such a quarantine applies to all of the tenant's jobs, and any of
 // them can serve as a trial job.
 func (m *Monitor) inherited(s *seat) *entropy.Restriction {
-	if q := m.restriction(s, entropy.RestrictQuarantined); q != nil && q.Probation > 0 && !slices.ContainsFunc(s.records, (*record).accused) {
+	if q := m.restriction(s, jobs.RestrictQuarantined); q != nil && q.Probation > 0 && !slices.ContainsFunc(s.records, (*record).accused) {
 		return q
 	}
 	return nil
@@ -171,7 +172,7 @@ func (m *Monitor) Brakes() *brake.Set {
 	for _, r := range m.braked {
 		m.brakes.Brakes = append(m.brakes.Brakes, brake.Brake{Worker: r.seat.worker, Tenant: r.seat.tenant.name, User: brake.Hash(r.Owner.User),
 			Works: r.scope(), GPUs: r.gpus(), Until: r.Until, FragileUntil: r.fragileUntil(), AllFragile: r.AllFragile, Failures: len(r.Strikes),
-			Quarantined: r.accused() && m.restriction(r.seat, entropy.RestrictQuarantined) != nil, Reason: r.reason()})
+			Quarantined: r.accused() && m.restriction(r.seat, jobs.RestrictQuarantined) != nil, Reason: r.reason()})
 	}
 	for _, t := range m.tenants {
 		for _, s := range t.seats {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // claims maps each alarm channel to a function that simulates the matching fault, with jobs of the given usual
@@ -31,7 +32,7 @@ var claims = map[string]func(l *lab, r *rand.Rand, usual time.Duration) string{
 		})
 		return fmt.Sprintf("its last %d jobs took %d.0 times as long", n, factor)
 	},
-	entropy.ChannelFast: func(l *lab, r *rand.Rand, usual time.Duration) string {
+	analysis.ChannelFast: func(l *lab, r *rand.Rand, usual time.Duration) string {
 		takes := time.Duration(1+r.IntN(50)) * time.Millisecond
 		l.start("good", "sim")
 		l.start("good", "sim")
@@ -43,7 +44,7 @@ var claims = map[string]func(l *lab, r *rand.Rand, usual time.Duration) string{
 		return fmt.Sprintf("such as %d (sim) succeed on it within %s, while the same work has taken at least %s on other workers",
 			l.jobs, takes, rounded(l.now.Sub(epoch)))
 	},
-	entropy.ChannelStuck: func(l *lab, r *rand.Rand, usual time.Duration) string {
+	analysis.ChannelStuck: func(l *lab, r *rand.Rand, usual time.Duration) string {
 		runs, hangs := 20+r.IntN(10), time.Duration(10+r.IntN(40))*time.Minute
 		for range runs {
 			l.run("good", "sim", usual, "")

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 	"github.com/entropy-fabric/entropy/internal/analysis/fisher"
 )
@@ -238,7 +238,7 @@ func (r *record) inRun(work brake.ID) bool {
 // alone reports whether a record's jobs have no other worker or GPU to run on.
 func (m *Monitor) alone(r *record) bool {
 	for id, w := range m.workers {
-		if id != r.seat.worker && w.State != entropy.WorkerLeft || id == r.seat.worker && r.Owner.OnGPU && len(w.GPUs()) > len(r.gpus()) {
+		if id != r.seat.worker && w.State != jobs.WorkerLeft || id == r.seat.worker && r.Owner.OnGPU && len(w.GPUs()) > len(r.gpus()) {
 			return false
 		}
 	}

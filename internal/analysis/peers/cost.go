@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
@@ -27,7 +29,7 @@ const (
 )
 
 func lossOf(j *entropy.Job) *loss {
-	return &loss{j.ID, nameOf(j), j.Spec.Actor || j.Spec.Labels[entropy.LabelSchedule] != "" || j.Number == 0}
+	return &loss{j.ID, nameOf(j), j.Spec.Actor || j.Spec.Labels[schedules.LabelSchedule] != "" || j.Number == 0}
 }
 
 // nameOf returns the shortest name that commands accept for a job.
@@ -71,11 +73,11 @@ func (m *Monitor) unretried(s *seat) []loss {
 
 // advice says which jobs an alarm has affected and what to do about them, or returns "".
 func (m *Monitor) advice(a *Alarm) string {
-	if a.Channel != entropy.ChannelFailing && a.Channel != entropy.ChannelFast {
+	if a.Channel != entropy.ChannelFailing && a.Channel != analysis.ChannelFast {
 		return ""
 	}
 	s := m.tenants[a.Tenant].seats[a.Worker]
-	if a.Channel == entropy.ChannelFast {
+	if a.Channel == analysis.ChannelFast {
 		return "it gets more jobs until you drain it; " + s.fastAdvice()
 	}
 	return m.failingAdvice(s, "repair or drain it, then run")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 )
 
 // succeed records a successful one-second run of a job.
@@ -18,8 +19,8 @@ func succeed(m *Monitor, j *entropy.Job, now time.Time) {
 
 func TestBoundJobsDoNotPassATrial(t *testing.T) {
 	m := New()
-	m.Worker(&entropy.Worker{ID: "w", State: entropy.WorkerAlive, Restrictions: []entropy.Restriction{{Kind: entropy.RestrictQuarantined, Tenant: entropy.DefaultTenant, Probation: 1}}}, epoch)
-	if succeed(m, running("bound", entropy.JobSpec{Require: map[string]string{entropy.LabelWorker: "w"}}, epoch), epoch); m.Pending() {
+	m.Worker(&jobs.Worker{ID: "w", State: jobs.WorkerAlive, Restrictions: []entropy.Restriction{{Kind: jobs.RestrictQuarantined, Tenant: jobs.DefaultTenant, Probation: 1}}}, epoch)
+	if succeed(m, running("bound", entropy.JobSpec{Require: map[string]string{jobs.LabelWorker: "w"}}, epoch), epoch); m.Pending() {
 		t.Fatalf("after a bound job: %+v", m.Take())
 	}
 	succeed(m, running("free", entropy.JobSpec{}, epoch), epoch)
@@ -34,7 +35,7 @@ func refusedBy(m *Monitor, forGood bool, now time.Time) {
 		j := running(fmt.Sprint(now.Unix(), i), entropy.JobSpec{Name: "sweep"}, now)
 		m.Job(j, now)
 		j = done(j, now)
-		j.Attempts = append([]entropy.Attempt{{WorkerID: "bad", End: entropy.EndReleased, Message: "no", EndedAt: &now}}, j.Attempts...)
+		j.Attempts = append([]entropy.Attempt{{WorkerID: "bad", End: jobs.EndReleased, Message: "no", EndedAt: &now}}, j.Attempts...)
 		if forGood {
 			j.Excluded = []entropy.WorkerID{"bad"}
 		}
@@ -54,17 +55,17 @@ func TestAWorkerThatCannotStartJobsIsNamed(t *testing.T) {
 }
 
 func TestResumingAWorkerIsReportedAndResetsItsPause(t *testing.T) {
-	m, bad := New(), &entropy.Worker{ID: "bad", State: entropy.WorkerAlive}
-	m.Worker(&entropy.Worker{ID: "w", State: entropy.WorkerAlive}, epoch)
+	m, bad := New(), &jobs.Worker{ID: "bad", State: jobs.WorkerAlive}
+	m.Worker(&jobs.Worker{ID: "w", State: jobs.WorkerAlive}, epoch)
 	m.Worker(bad, epoch)
 	for i := range 2 {
 		now := epoch.Add(time.Duration(i) * time.Minute)
 		refusedBy(m, true, now)
-		r, err := m.Remedy("bad", entropy.DefaultTenant, entropy.RestrictQuarantined, now)
+		r, err := m.Remedy("bad", jobs.DefaultTenant, jobs.RestrictQuarantined, now)
 		if err != nil || r.Pause.D() != firstPause {
 			t.Fatalf("quarantine %d: %+v, %v", i, r, err)
 		}
-		m.Worker(&entropy.Worker{ID: "bad", State: entropy.WorkerAlive, Restrictions: []entropy.Restriction{r}}, now)
+		m.Worker(&jobs.Worker{ID: "bad", State: jobs.WorkerAlive, Restrictions: []entropy.Restriction{r}}, now)
 		m.Take()
 		m.Resumed(bad, now)
 		if out := m.Take().Events; len(out) != 1 || !strings.Contains(out[0].Tags["outcome"], "resumed") {
@@ -107,7 +108,7 @@ func TestAStuckMemberIsRestartedOnceOthersHaveFinished(t *testing.T) {
 
 func TestOtherJobsDoNotDisplaceTheRunsOfAnUnnamedCommand(t *testing.T) {
 	nightly := entropy.JobSpec{Command: []string{"backup"}}
-	scheduled := entropy.JobSpec{Command: []string{"report"}, Labels: map[string]string{entropy.LabelSchedule: "s"}}
+	scheduled := entropy.JobSpec{Command: []string{"report"}, Labels: map[string]string{schedules.LabelSchedule: "s"}}
 	m := withRuns(LeastRunsExpected, nightly)
 	succeed(m, running("first", scheduled, epoch), epoch)
 	for i := range 3 * maxWorks {
@@ -127,10 +128,10 @@ func TestPersistentActorsAreNoEvidence(t *testing.T) {
 			j := running(fmt.Sprint(i), entropy.JobSpec{Name: fmt.Sprint("account/", i), Actor: true, Persistent: persistent}, epoch)
 			m.Job(j, epoch)
 			j = done(j, epoch)
-			j.State, j.Attempts[0].End, j.Attempts[0].Reason = entropy.Retrying, entropy.EndFailed, entropy.ReasonExit
+			j.State, j.Attempts[0].End, j.Attempts[0].Reason = entropy.Retrying, jobs.EndFailed, entropy.ReasonExit
 			m.Job(j, epoch)
 		}
-		if r := m.seat(entropy.DefaultTenant, "w", epoch).record(owner{}); (len(r.Strikes) == 0) != persistent {
+		if r := m.seat(jobs.DefaultTenant, "w", epoch).record(owner{}); (len(r.Strikes) == 0) != persistent {
 			t.Errorf("persistent: %t; the worker has %d strikes", persistent, len(r.Strikes))
 		}
 	}

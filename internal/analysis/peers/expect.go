@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // LeastRunsExpected is the number of earlier runs needed for an 80% prediction interval: the next run lies between the
@@ -92,12 +93,12 @@ func Range(sorted []time.Duration) (low, high time.Duration) {
 }
 
 // Expected returns the estimate, or nil with too little history.
-func (f *Forecast) Expected(now time.Time) *entropy.Expected {
+func (f *Forecast) Expected(now time.Time) *jobs.Expected {
 	if len(f.runs) == 0 {
 		return nil
 	}
 	low, high := Range(f.runs)
-	x := &entropy.Expected{Low: entropy.Duration(low.Round(time.Millisecond)),
+	x := &jobs.Expected{Low: entropy.Duration(low.Round(time.Millisecond)),
 		Median: entropy.Duration(f.runs[len(f.runs)/2]), High: entropy.Duration(high.Round(time.Millisecond)), Runs: len(f.runs)}
 	longest := f.runs[len(f.runs)-1]
 	if n := len(f.elapsed); n == 0 || f.elapsed[n-1] > 2*longest+time.Second || f.waiting == 0 && f.elapsed[0] > longest+time.Second {

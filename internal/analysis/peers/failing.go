@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 const (
@@ -86,7 +87,7 @@ func (m *Monitor) eachFailure(j *entropy.Job, before *entropy.Attempt, now time.
 
 // passing reports whether a worker released an attempt for a transient reason.
 func passing(j *entropy.Job, t *entropy.Attempt) bool {
-	return t.End == entropy.EndReleased && !j.Excludes(t.WorkerID)
+	return t.End == jobs.EndReleased && !j.Excludes(t.WorkerID)
 }
 
 // blame notes that a job that failed on r's worker has succeeded elsewhere.
@@ -116,7 +117,7 @@ func (m *Monitor) failed(j *entropy.Job, t *entropy.Attempt, now time.Time) {
 		o.Verdict = inRun
 	case j.State.Terminal():
 		o.Verdict = untried
-	case m.restriction(s, entropy.RestrictQuarantined) != nil && r.accused():
+	case m.restriction(s, jobs.RestrictQuarantined) != nil && r.accused():
 		m.out.Refunds = append(m.out.Refunds, Refund{j.ID, t.AssignmentID})
 	case len(s.open) < maxOpen:
 		s.open[j.ID] = t.AssignmentID
@@ -163,7 +164,7 @@ func (m *Monitor) struck(r *record, j *entropy.Job, o outcome, now time.Time) {
 	if m.reassess(r, now); o.Verdict == untried {
 		m.testShare(r, now)
 	}
-	if a := s.failing; a != nil && now.Sub(a.raised) >= repeatInterval && m.restriction(s, entropy.RestrictQuarantined) == nil {
+	if a := s.failing; a != nil && now.Sub(a.raised) >= repeatInterval && m.restriction(s, jobs.RestrictQuarantined) == nil {
 		m.raise(a, now)
 	}
 }
@@ -193,7 +194,7 @@ func (m *Monitor) assess(r *record, now time.Time) {
 	case r.accused() && r.Credit >= r.Trials*fullCredit:
 		m.acquit(r, "its trial jobs ended well", now)
 	case r.accused():
-		m.setBrake(r, r.Credit == 0 || m.restriction(r.seat, entropy.RestrictQuarantined) != nil)
+		m.setBrake(r, r.Credit == 0 || m.restriction(r.seat, jobs.RestrictQuarantined) != nil)
 	case len(r.Strikes) < leastStrikes || alone:
 		m.setBrake(r, false)
 	default:
@@ -233,7 +234,7 @@ func (m *Monitor) testShare(r *record, now time.Time) {
 func (m *Monitor) accuse(r *record, f *finding, now time.Time) {
 	// Choose the number of trial jobs so that a worker with an unchanged failure rate passes them all with a probability of about 2%.
 	trials := math.Ceil(math.Log(0.02) / math.Log(1-float64(f.failed)/float64(f.attempts+1)))
-	r.Trials, r.Credit = min(max(int(trials), entropy.ProbationJobs), maxTrials), 0
+	r.Trials, r.Credit = min(max(int(trials), jobs.ProbationJobs), maxTrials), 0
 	m.setBrake(r, true)
 	s := r.seat
 	s.tenant.flaky, m.brakes = max(0, s.tenant.flaky-float64(f.blamed)), nil
@@ -254,7 +255,7 @@ func (m *Monitor) accuse(r *record, f *finding, now time.Time) {
 	if s.lastPause > 0 && now.Sub(s.released) < relapseWithin {
 		pause = min(2*s.lastPause, longestPause)
 	}
-	a.remedy = entropy.Restriction{Kind: entropy.RestrictQuarantined, Tenant: a.Tenant, Reason: a.Why, Pause: entropy.Duration(pause), Trials: r.Trials}
+	a.remedy = entropy.Restriction{Kind: jobs.RestrictQuarantined, Tenant: a.Tenant, Reason: a.Why, Pause: entropy.Duration(pause), Trials: r.Trials}
 	s.failing = a
 	m.raise(a, now)
 }
@@ -264,7 +265,7 @@ func (m *Monitor) accuse(r *record, f *finding, now time.Time) {
 func (m *Monitor) acquit(r *record, why string, now time.Time) {
 	s, accused := r.seat, r.accused()
 	if m.clear(r); accused && !slices.ContainsFunc(s.records, (*record).accused) {
-		m.lift(s, entropy.RestrictQuarantined, why, now)
+		m.lift(s, jobs.RestrictQuarantined, why, now)
 	}
 }
 

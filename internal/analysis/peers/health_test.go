@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 )
 
 // lab runs jobs one after another on two workers, named "good" and "bad".
@@ -18,12 +20,12 @@ type lab struct {
 
 func newLab() *lab {
 	l := &lab{Monitor: New(), now: epoch}
-	l.Worker(&entropy.Worker{ID: "good", State: entropy.WorkerAlive}, epoch)
-	l.Worker(&entropy.Worker{ID: "bad", State: entropy.WorkerAlive}, epoch)
+	l.Worker(&jobs.Worker{ID: "good", State: jobs.WorkerAlive}, epoch)
+	l.Worker(&jobs.Worker{ID: "bad", State: jobs.WorkerAlive}, epoch)
 	return l
 }
 
-func (l *lab) start(w entropy.WorkerID, name string, gpus ...entropy.GPUShare) *entropy.Job {
+func (l *lab) start(w entropy.WorkerID, name string, gpus ...jobs.GPUShare) *entropy.Job {
 	l.jobs++
 	j := running(fmt.Sprint(l.jobs), entropy.JobSpec{Name: name}, l.now)
 	j.Attempts[0].WorkerID, j.Attempts[0].AssignedAt, j.Attempts[0].GPUs = w, l.now, gpus
@@ -32,28 +34,28 @@ func (l *lab) start(w entropy.WorkerID, name string, gpus ...entropy.GPUShare) *
 }
 
 // run runs a job on worker w. The job fails if a failure reason is given.
-func (l *lab) run(w entropy.WorkerID, name string, takes time.Duration, reason entropy.Reason, gpus ...entropy.GPUShare) *entropy.Job {
+func (l *lab) run(w entropy.WorkerID, name string, takes time.Duration, reason entropy.Reason, gpus ...jobs.GPUShare) *entropy.Job {
 	j := l.start(w, name, gpus...)
 	l.now = l.now.Add(takes)
 	if j = done(j, l.now); reason != "" {
-		j.State, j.Attempts[0].End, j.Attempts[0].Reason = entropy.Failed, entropy.EndFailed, reason
+		j.State, j.Attempts[0].End, j.Attempts[0].Reason = entropy.Failed, jobs.EndFailed, reason
 	}
 	l.Job(j, l.now)
 	return j
 }
 
 // quarantine gets the worker "bad" quarantined, by running differently named jobs that fail only there.
-func (l *lab) quarantine(t *testing.T, gpus ...entropy.GPUShare) {
+func (l *lab) quarantine(t *testing.T, gpus ...jobs.GPUShare) {
 	t.Helper()
 	for i := range leastFailures {
 		l.run("bad", fmt.Sprint("a", i), time.Millisecond, entropy.ReasonExit, gpus...)
 		l.run("good", fmt.Sprint("b", i), 8*time.Second, "", gpus...)
 	}
-	r, err := l.Remedy("bad", entropy.DefaultTenant, entropy.RestrictQuarantined, l.now)
+	r, err := l.Remedy("bad", jobs.DefaultTenant, jobs.RestrictQuarantined, l.now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.Worker(&entropy.Worker{ID: "bad", State: entropy.WorkerAlive, Restrictions: []entropy.Restriction{r}}, l.now)
+	l.Worker(&jobs.Worker{ID: "bad", State: jobs.WorkerAlive, Restrictions: []entropy.Restriction{r}}, l.now)
 	l.Take()
 }
 
@@ -68,7 +70,7 @@ const noAlarm = "[]"
 
 func TestResumingAGPUEndsOnlyItsOwnQuarantine(t *testing.T) {
 	l := newLab()
-	l.quarantine(t, entropy.GPUShare{Index: 0})
+	l.quarantine(t, jobs.GPUShare{Index: 0})
 	if l.ReleaseGPU("bad", 1, l.now); l.Pending() || len(l.Brakes().Brakes) != 1 {
 		t.Fatalf("after resuming another GPU: %+v, %+v", l.Take(), l.Brakes())
 	}
@@ -87,7 +89,7 @@ func TestFalseSuccessesDoNotPassATrial(t *testing.T) {
 	if l.wantAlarm(t, "20 trial jobs that succeeded implausibly fast"); !l.Brakes().Brakes[0].Until.After(l.now) {
 		t.Error("the next probe has no pause")
 	}
-	for i := range entropy.ProbationJobs {
+	for i := range jobs.ProbationJobs {
 		l.run("bad", fmt.Sprint("real", i), 8*time.Second, "")
 	}
 	l.wantAlarm(t, noAlarm)
@@ -164,13 +166,13 @@ func TestTheRetryCommandListsTheLostJobs(t *testing.T) {
 	l := newLab()
 	fail := func(spec entropy.JobSpec) {
 		j := done(l.start("bad", spec.Name), l.now)
-		j.Spec, j.Number, j.State, j.Attempts[0].End, j.Attempts[0].Reason = spec, uint64(l.jobs), entropy.Failed, entropy.EndFailed, entropy.ReasonExit
+		j.Spec, j.Number, j.State, j.Attempts[0].End, j.Attempts[0].Reason = spec, uint64(l.jobs), entropy.Failed, jobs.EndFailed, entropy.ReasonExit
 		l.Job(j, l.now)
 	}
 	fail(entropy.JobSpec{Name: "a"})
-	fail(entropy.JobSpec{Name: "a", Require: map[string]string{entropy.LabelWorker: "bad"}})
+	fail(entropy.JobSpec{Name: "a", Require: map[string]string{jobs.LabelWorker: "bad"}})
 	fail(entropy.JobSpec{Name: "a", Actor: true})
-	fail(entropy.JobSpec{Name: "a", Labels: map[string]string{entropy.LabelSchedule: "s"}})
+	fail(entropy.JobSpec{Name: "a", Labels: map[string]string{schedules.LabelSchedule: "s"}})
 	for range 300 { // more than maxStrikes before the alarm
 		fail(entropy.JobSpec{Name: "a"})
 	}
@@ -181,12 +183,12 @@ func TestTheRetryCommandListsTheLostJobs(t *testing.T) {
 
 func TestASecondWorkerEngagesTheBrakeOfTheFirst(t *testing.T) {
 	l := newLab()
-	l.Worker(&entropy.Worker{ID: "good", State: entropy.WorkerLeft}, l.now)
+	l.Worker(&jobs.Worker{ID: "good", State: jobs.WorkerLeft}, l.now)
 	for range 8 {
 		l.run("bad", "a", time.Millisecond, entropy.ReasonExit)
 	}
 	alone := len(l.Brakes().Brakes)
-	l.Worker(&entropy.Worker{ID: "new", State: entropy.WorkerAlive}, l.now)
+	l.Worker(&jobs.Worker{ID: "new", State: jobs.WorkerAlive}, l.now)
 	if n := len(l.Brakes().Brakes); alone != 0 || n != 1 {
 		t.Errorf("%d brakes before the second worker, %d after", alone, n)
 	}

@@ -7,13 +7,16 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 )
 
 // Monitor collects the outcomes and durations of jobs, and raises alarms about workers and stuck jobs. It is not safe
 // for concurrent use.
 type Monitor struct {
-	workers   map[entropy.WorkerID]*entropy.Worker
+	workers   map[entropy.WorkerID]*jobs.Worker
 	tenants   map[string]*tenant
 	running   map[entropy.JobID]*attempt
 	works     works
@@ -95,7 +98,7 @@ const (
 
 // New returns a monitor without history.
 func New() *Monitor {
-	return &Monitor{workers: make(map[entropy.WorkerID]*entropy.Worker), tenants: make(map[string]*tenant), running: make(map[entropy.JobID]*attempt)}
+	return &Monitor{workers: make(map[entropy.WorkerID]*jobs.Worker), tenants: make(map[string]*tenant), running: make(map[entropy.JobID]*attempt)}
 }
 
 // Pending reports whether [Monitor.Take] would return any output.
@@ -125,8 +128,8 @@ func (m *Monitor) seat(tenantName string, w entropy.WorkerID, now time.Time) *se
 	return s
 }
 
-func (s *seat) alarm(kind entropy.RestrictionKind) **alarm {
-	if kind == entropy.RestrictSlow {
+func (s *seat) alarm(kind jobs.RestrictionKind) **alarm {
+	if kind == jobs.RestrictSlow {
 		return &s.slow
 	}
 	return &s.failing
@@ -215,7 +218,7 @@ func (m *Monitor) ended(a *attempt, j *entropy.Job, now time.Time) {
 	x, isSample := sampleOf(j, t)
 	m.noteEnded(a.key, j, t, isSample, now)
 	if isSample {
-		w := m.works.add(a.key, x, j.Spec.Labels[entropy.LabelSchedule] != "")
+		w := m.works.add(a.key, x, j.Spec.Labels[schedules.LabelSchedule] != "")
 		m.confirmHaste(a.key, w, &x, now)
 		if s := m.seat(j.TenantName(), t.WorkerID, now); m.paced(s, a.key, w, &x, j, now) && hasPeers(j, t) {
 			m.noteStreak(a.key, w, x.worker, now)
@@ -239,20 +242,20 @@ func (m *Monitor) ended(a *attempt, j *entropy.Job, now time.Time) {
 // hasPeers reports whether an attempt can be used to compare its worker with others. It cannot if the job is bound to
 // that worker, or is a persistent actor: after a bad deploy, many of those fail again and again on any worker.
 func hasPeers(j *entropy.Job, t *entropy.Attempt) bool {
-	return len(t.Members) == 0 && j.Spec.Require[entropy.LabelWorker] == "" && !j.Spec.Persistent
+	return len(t.Members) == 0 && j.Spec.Require[jobs.LabelWorker] == "" && !j.Spec.Persistent
 }
 
 // Worker records a worker's new state. The caller must not modify w afterward.
-func (m *Monitor) Worker(w *entropy.Worker, now time.Time) { m.worker(w, false, now) }
+func (m *Monitor) Worker(w *jobs.Worker, now time.Time) { m.worker(w, false, now) }
 
 // Resumed is [Monitor.Worker] for a worker that a person has just resumed.
-func (m *Monitor) Resumed(w *entropy.Worker, now time.Time) { m.worker(w, true, now) }
+func (m *Monitor) Resumed(w *jobs.Worker, now time.Time) { m.worker(w, true, now) }
 
-func (m *Monitor) worker(w *entropy.Worker, resumed bool, now time.Time) {
-	old := cmp.Or(m.workers[w.ID], new(entropy.Worker))
+func (m *Monitor) worker(w *jobs.Worker, resumed bool, now time.Time) {
+	old := cmp.Or(m.workers[w.ID], new(jobs.Worker))
 	m.workers[w.ID] = w
 	for _, r := range w.Restrictions {
-		if s := m.seat(r.Tenant, w.ID, now); r.Kind == entropy.RestrictQuarantined && old.Restricted(r.Kind, r.Tenant) == nil {
+		if s := m.seat(r.Tenant, w.ID, now); r.Kind == jobs.RestrictQuarantined && old.Restricted(r.Kind, r.Tenant) == nil {
 			m.quarantined(s, &r)
 		}
 	}
@@ -264,7 +267,7 @@ func (m *Monitor) worker(w *entropy.Worker, resumed bool, now time.Time) {
 		if resumed {
 			r.Pause, outcome = 0, "it was resumed, and is no longer "+string(r.Kind)
 		}
-		if r.Kind == entropy.RestrictQuarantined {
+		if r.Kind == jobs.RestrictQuarantined {
 			s.lastPause, s.released = r.Pause.D(), now
 		}
 		m.forgive(s, r.Kind, endedNormal, outcome, now)
@@ -272,20 +275,20 @@ func (m *Monitor) worker(w *entropy.Worker, resumed bool, now time.Time) {
 	if old.Unfit != "" && w.Unfit == "" || old.BootID != w.BootID {
 		m.probeSoon(w.ID, now)
 	}
-	if old.State != w.State && (old.State == "" || old.State == entropy.WorkerLeft) {
+	if old.State != w.State && (old.State == "" || old.State == jobs.WorkerLeft) {
 		m.assessUnbraked(now)
 	}
 }
 
 // forgive ends an alarm about a worker, and forgets the evidence for it.
-func (m *Monitor) forgive(s *seat, kind entropy.RestrictionKind, how, outcome string, now time.Time) {
-	if kind == entropy.RestrictQuarantined && s.failing != nil {
+func (m *Monitor) forgive(s *seat, kind jobs.RestrictionKind, how, outcome string, now time.Time) {
+	if kind == jobs.RestrictQuarantined && s.failing != nil {
 		if advice := m.failingAdvice(s, "run"); advice != "" {
 			outcome += "; " + advice
 		}
 	}
 	m.end(s.alarm(kind), how, outcome, now)
-	if kind == entropy.RestrictSlow {
+	if kind == jobs.RestrictSlow {
 		s.timings, s.slowAt, m.brakes = nil, nil, nil
 		return
 	}
@@ -343,11 +346,11 @@ func (m *Monitor) expire(s *seat, now time.Time) {
 		m.end(&s.fast, endedForgotten, "it has not run that work for a day; "+s.fastAdvice(), now)
 	}
 	w := m.workers[s.worker]
-	for _, kind := range []entropy.RestrictionKind{entropy.RestrictQuarantined, entropy.RestrictSlow} {
+	for _, kind := range []jobs.RestrictionKind{jobs.RestrictQuarantined, jobs.RestrictSlow} {
 		switch r := m.restriction(s, kind); {
 		case r != nil && min(now.Sub(r.Since), now.Sub(r.Until)) > remedyTTL:
 			m.lift(s, kind, "it has had no trial for eight days", now)
-		case r == nil && *s.alarm(kind) != nil && (w == nil || w.State == entropy.WorkerLeft || now.Sub(s.used) > staleAfter):
+		case r == nil && *s.alarm(kind) != nil && (w == nil || w.State == jobs.WorkerLeft || now.Sub(s.used) > staleAfter):
 			m.forgive(s, kind, endedForgotten, "the worker has left or is no longer used", now)
 		}
 	}
@@ -399,7 +402,7 @@ func (m *Monitor) eachAlarm(f func(*alarm)) {
 // remedy the first time can then apply it.
 func (m *Monitor) Repeat(now time.Time) {
 	m.eachAlarm(func(a *alarm) {
-		if w := m.workers[a.Worker]; a.Channel == entropy.ChannelStuck || w != nil && w.Restricted(a.remedy.Kind, a.Tenant) == nil {
+		if w := m.workers[a.Worker]; a.Channel == analysis.ChannelStuck || w != nil && w.Restricted(a.remedy.Kind, a.Tenant) == nil {
 			m.raise(a, now)
 		}
 	})

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // The simulations of package healsim test the alarms and remedies with the real planner and rules.
@@ -17,7 +19,7 @@ var epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func running(id string, spec entropy.JobSpec, at time.Time) *entropy.Job {
 	a := entropy.AssignmentID(id)
-	return &entropy.Job{ID: entropy.JobID(id), State: entropy.Running, Spec: spec, Lease: &entropy.Lease{AssignmentID: a},
+	return &entropy.Job{ID: entropy.JobID(id), State: entropy.Running, Spec: spec, Lease: &jobs.Lease{AssignmentID: a},
 		Attempts: []entropy.Attempt{{AssignmentID: a, WorkerID: "w", StartedAt: &at}}}
 }
 
@@ -38,7 +40,7 @@ func withRuns(n int, spec entropy.JobSpec) *Monitor {
 	return m
 }
 
-func expected(m *Monitor, j *entropy.Job, now time.Time) *entropy.Expected {
+func expected(m *Monitor, j *entropy.Job, now time.Time) *jobs.Expected {
 	f := m.Forecast(j, now)
 	return f.Expected(now)
 }
@@ -69,7 +71,7 @@ func TestAnArrayEndsWithinItsRangeInAboutFourOfFiveRuns(t *testing.T) {
 	for range runs {
 		m, now := New(), epoch
 		var ends []*entropy.Job
-		var x *entropy.Expected
+		var x *jobs.Expected
 		for started, ended := 0, 0; ended < members; ended++ {
 			for ; len(ends) < 6 && started < members; started++ {
 				j := running(fmt.Sprint(started), entropy.JobSpec{Array: &entropy.ArrayMember{Of: "a"}}, now)
@@ -77,7 +79,7 @@ func TestAnArrayEndsWithinItsRangeInAboutFourOfFiveRuns(t *testing.T) {
 				ends = append(ends, done(j, now.Add(time.Duration(float64(time.Minute)*math.Exp(0.5*random.NormFloat64())))))
 			}
 			if ended == 60 {
-				x = expected(m, &entropy.Job{ID: "a", Array: &entropy.ArraySummary{States: map[entropy.State]int64{entropy.Running: 6, entropy.Pending: int64(members - started)}}}, now)
+				x = expected(m, &entropy.Job{ID: "a", Array: &jobs.ArraySummary{States: map[entropy.State]int64{entropy.Running: 6, entropy.Pending: int64(members - started)}}}, now)
 			}
 			slices.SortFunc(ends, func(a, b *entropy.Job) int { return a.Attempts[0].EndedAt.Compare(*b.Attempts[0].EndedAt) })
 			now = *ends[0].Attempts[0].EndedAt
@@ -96,27 +98,27 @@ func TestAnArrayEndsWithinItsRangeInAboutFourOfFiveRuns(t *testing.T) {
 func TestAStuckAlarmEndsWithACheckpointAndSurvivesARestart(t *testing.T) {
 	spec := entropy.JobSpec{Name: "nightly"}
 	m, now := withRuns(28, spec), epoch.Add(4*time.Minute)
-	jobs := []*entropy.Job{running("hangs", spec, epoch), running("saves", spec, epoch), running("ends", spec, epoch)}
-	for _, j := range jobs {
+	list := []*entropy.Job{running("hangs", spec, epoch), running("saves", spec, epoch), running("ends", spec, epoch)}
+	for _, j := range list {
 		m.Job(j, epoch)
 	}
 	if m.Tick(epoch.Add(2 * time.Minute)); len(m.Alarms()) > 0 {
 		t.Fatalf("after twice the usual time: %v", m.Alarms())
 	}
 	m.Tick(now)
-	saved := jobs[1].Clone()
-	saved.Checkpoints = []entropy.Checkpoint{{At: now.Add(time.Second)}}
+	saved := list[1].Clone()
+	saved.Checkpoints = []jobs.Checkpoint{{At: now.Add(time.Second)}}
 	m.Job(saved, now)
 	if m.Tick(now.Add(2 * time.Second)); len(m.Alarms()) != 2 || m.Stuck("saves") != "" {
 		t.Fatalf("alarms %v", m.Alarms())
 	}
 
 	again := New()
-	again.Job(jobs[0], now)
+	again.Job(list[0], now)
 	again.Job(saved, now)
 	again.Restore(m.Take().Events, now)
 	again.Tick(now.Add(time.Minute))
-	if out := again.Take().Events; len(again.Alarms()) != 1 || again.Stuck("hangs") == "" || len(out) != 1 || out[0].Type != entropy.EntropyRecovered || out[0].EntityID != "job:ends" {
+	if out := again.Take().Events; len(again.Alarms()) != 1 || again.Stuck("hangs") == "" || len(out) != 1 || out[0].Type != analysis.EntropyRecovered || out[0].EntityID != "job:ends" {
 		t.Fatalf("alarms %v, events %v", again.Alarms(), out)
 	}
 }
@@ -124,16 +126,16 @@ func TestAStuckAlarmEndsWithACheckpointAndSurvivesARestart(t *testing.T) {
 func TestQuarantinesEndWhenTheFleetShrinks(t *testing.T) {
 	m := New()
 	for i := range 6 {
-		w := &entropy.Worker{ID: entropy.WorkerID(fmt.Sprint("w", i)), State: entropy.WorkerAlive}
+		w := &jobs.Worker{ID: entropy.WorkerID(fmt.Sprint("w", i)), State: jobs.WorkerAlive}
 		if i < 2 {
-			w.Restrictions = []entropy.Restriction{{Kind: entropy.RestrictQuarantined, Tenant: "a", Since: epoch.Add(time.Duration(i)), Until: epoch, Probation: 3}}
+			w.Restrictions = []entropy.Restriction{{Kind: jobs.RestrictQuarantined, Tenant: "a", Since: epoch.Add(time.Duration(i)), Until: epoch, Probation: 3}}
 		}
 		m.Worker(w, epoch)
 	}
 	if m.Tick(epoch); m.Pending() {
 		t.Fatalf("with six workers: %+v", m.Take())
 	}
-	m.Worker(&entropy.Worker{ID: "w5", State: entropy.WorkerLost}, epoch)
+	m.Worker(&jobs.Worker{ID: "w5", State: jobs.WorkerLost}, epoch)
 	m.Tick(epoch.Add(time.Minute))
 	if c := m.Take().Changes; len(c) != 1 || c[0].Worker != "w0" || c[0].Restriction.Probation != 0 {
 		t.Fatalf("with five: %+v", c)
@@ -146,12 +148,12 @@ func TestAttemptsThatStartAndEndInOneChangeCount(t *testing.T) {
 		j := running(fmt.Sprint(i), spec, epoch)
 		ended := done(j, epoch.Add(time.Millisecond))
 		if i == 0 {
-			ended.State, ended.Attempts[0].End, ended.Attempts[0].Reason = entropy.Retrying, entropy.EndFailed, entropy.ReasonExit
+			ended.State, ended.Attempts[0].End, ended.Attempts[0].Reason = entropy.Retrying, jobs.EndFailed, entropy.ReasonExit
 		}
 		m.Ran(ended, j.Lease.AssignmentID, epoch)
 		m.Job(ended, epoch)
 	}
-	if s := m.seat(entropy.DefaultTenant, "w", epoch); s.tenant.successes != 29 || len(s.open) != 1 {
+	if s := m.seat(jobs.DefaultTenant, "w", epoch); s.tenant.successes != 29 || len(s.open) != 1 {
 		t.Errorf("%v successes and %d failures, want 29 and 1", s.tenant.successes, len(s.open))
 	}
 	m.Job(running("hangs", spec, epoch), epoch)

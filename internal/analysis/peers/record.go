@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
@@ -46,7 +48,7 @@ func (o *outcome) on(gpus []int) bool {
 
 func outcomeOf(j *entropy.Job, t *entropy.Attempt, v verdict, now time.Time) outcome {
 	o := outcome{Job: j.ID, Array: arrayOf(j), Work: brake.KeyOf(j).Work, Assigned: t.AssignedAt, At: now, Verdict: v}
-	if j.Spec.Labels[entropy.LabelSchedule] == "" {
+	if j.Spec.Labels[schedules.LabelSchedule] == "" {
 		o.submitted = j.CreatedAt
 	}
 	if t.EndedAt != nil {
@@ -69,9 +71,9 @@ func failure(j *entropy.Job, t *entropy.Attempt) bool {
 		return false
 	case t.End == entropy.EndSucceeded:
 		return raised(j)
-	case t.End == entropy.EndReleased:
+	case t.End == jobs.EndReleased:
 		return t.Message != "" && !reasons.OnlyWaits(t.Message) && !reasons.NoHome.In(t.Message)
-	case t.End == entropy.EndFailed && t.Reason != entropy.ReasonWorkerError:
+	case t.End == jobs.EndFailed && t.Reason != entropy.ReasonWorkerError:
 		return t.Reason == entropy.ReasonExit || t.Reason == entropy.ReasonArtifact || t.Reason == entropy.ReasonPolicy
 	}
 	return t.Reason == entropy.ReasonWorkerError

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Release ends the brakes and alarms of a worker that a person has resumed. It must be called directly, because the
@@ -25,15 +26,15 @@ func (m *Monitor) Removed(w entropy.WorkerID, now time.Time) {
 	for _, t := range m.tenants {
 		if s := t.seats[w]; s != nil {
 			s.adopted = adopted{}
-			m.lift(s, entropy.RestrictSlow, why, now)
-			m.unrestrict(s, entropy.RestrictQuarantined, why)
+			m.lift(s, jobs.RestrictSlow, why, now)
+			m.unrestrict(s, jobs.RestrictQuarantined, why)
 			m.release(s, why, now)
 		}
 	}
 }
 
 func (m *Monitor) release(s *seat, why string, now time.Time) {
-	m.forgive(s, entropy.RestrictQuarantined, endedNormal, why, now)
+	m.forgive(s, jobs.RestrictQuarantined, endedNormal, why, now)
 	m.end(&s.fast, endedNormal, why+"; "+s.fastAdvice(), now)
 	m.forgetHaste(s)
 	for _, r := range s.records {

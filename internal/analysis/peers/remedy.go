@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // A restricted worker gets occasional trial jobs, which test whether it has recovered. The pause between them doubles
@@ -20,7 +21,7 @@ const (
 
 // Remedy returns the restriction that remedies an open alarm about a worker. It returns CodeConflict if there is no
 // such alarm or a safety limit forbids the remedy.
-func (m *Monitor) Remedy(w entropy.WorkerID, tenantName string, kind entropy.RestrictionKind, now time.Time) (entropy.Restriction, error) {
+func (m *Monitor) Remedy(w entropy.WorkerID, tenantName string, kind jobs.RestrictionKind, now time.Time) (entropy.Restriction, error) {
 	refuse := func(format string, args ...any) (entropy.Restriction, error) {
 		return entropy.Restriction{}, entropy.Errorf(entropy.CodeConflict, format, args...)
 	}
@@ -28,7 +29,7 @@ func (m *Monitor) Remedy(w entropy.WorkerID, tenantName string, kind entropy.Res
 	if t == nil || t.seats[w] == nil || *t.seats[w].alarm(kind) == nil || m.workers[w] == nil {
 		return refuse("no open alarm of tenant %.64s calls for that remedy on worker %.64s", tenantName, w)
 	}
-	if kind == entropy.RestrictQuarantined {
+	if kind == jobs.RestrictQuarantined {
 		quarantined, limit, usable := m.quarantines(tenantName)
 		switch {
 		case !slices.ContainsFunc(usable, func(o entropy.WorkerID) bool { return o != w }):
@@ -47,7 +48,7 @@ func (m *Monitor) Remedy(w entropy.WorkerID, tenantName string, kind entropy.Res
 // jobs. It ignores workers that are unschedulable for other reasons.
 func (m *Monitor) quarantines(tenantName string) (quarantined []Change, limit int, usable []entropy.WorkerID) {
 	for id, w := range m.workers {
-		switch r := w.Restricted(entropy.RestrictQuarantined, tenantName); {
+		switch r := w.Restricted(jobs.RestrictQuarantined, tenantName); {
 		case !w.Schedulable():
 		case r != nil:
 			quarantined = append(quarantined, Change{id, *r})
@@ -62,7 +63,7 @@ func (m *Monitor) quarantines(tenantName string) (quarantined []Change, limit in
 func (m *Monitor) keepWithinLimit(t *tenant, now time.Time) {
 	n := 0
 	for _, s := range t.seats {
-		if m.restriction(s, entropy.RestrictQuarantined) != nil {
+		if m.restriction(s, jobs.RestrictQuarantined) != nil {
 			n++
 		}
 	}
@@ -72,17 +73,17 @@ func (m *Monitor) keepWithinLimit(t *tenant, now time.Time) {
 	quarantined, limit, _ := m.quarantines(t.name)
 	slices.SortFunc(quarantined, func(a, b Change) int { return a.Restriction.Since.Compare(b.Restriction.Since) })
 	for _, c := range quarantined[:max(0, len(quarantined)-limit)] {
-		m.lift(t.seats[c.Worker], entropy.RestrictQuarantined, "more than a third of the fleet was quarantined", now)
+		m.lift(t.seats[c.Worker], jobs.RestrictQuarantined, "more than a third of the fleet was quarantined", now)
 	}
 }
 
 // lift ends an alarm about a worker, and its restriction if it has one.
-func (m *Monitor) lift(s *seat, kind entropy.RestrictionKind, why string, now time.Time) {
+func (m *Monitor) lift(s *seat, kind jobs.RestrictionKind, why string, now time.Time) {
 	m.unrestrict(s, kind, why)
 	m.forgive(s, kind, endedNormal, why, now)
 }
 
-func (m *Monitor) unrestrict(s *seat, kind entropy.RestrictionKind, why string) {
+func (m *Monitor) unrestrict(s *seat, kind jobs.RestrictionKind, why string) {
 	if r := m.restriction(s, kind); r != nil && r.Probation > 0 {
 		lifted := *r
 		lifted.Probation, lifted.Reason = 0, why
@@ -90,7 +91,7 @@ func (m *Monitor) unrestrict(s *seat, kind entropy.RestrictionKind, why string) 
 	}
 }
 
-func (m *Monitor) restriction(s *seat, kind entropy.RestrictionKind) *entropy.Restriction {
+func (m *Monitor) restriction(s *seat, kind jobs.RestrictionKind) *entropy.Restriction {
 	if w := m.workers[s.worker]; w != nil {
 		return w.Restricted(kind, s.tenant.name)
 	}

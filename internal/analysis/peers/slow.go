@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 )
 
@@ -35,7 +36,7 @@ const (
 
 // timed records the duration of a run.
 func (m *Monitor) timed(s *seat, x timing, now time.Time) {
-	if s.slow != nil || m.restriction(s, entropy.RestrictSlow) != nil {
+	if s.slow != nil || m.restriction(s, jobs.RestrictSlow) != nil {
 		m.retimed(s, &x, now)
 		return
 	}
@@ -65,7 +66,7 @@ func (m *Monitor) retimed(s *seat, x *timing, now time.Time) {
 	}
 	ratio := float64(x.took) / float64(peers[len(peers)/2])
 	known := len(s.slowAt) == 0 || slices.Contains(s.slowAt, x.id)
-	switch r := m.restriction(s, entropy.RestrictSlow); {
+	switch r := m.restriction(s, jobs.RestrictSlow); {
 	case !known && ratio >= slowFactor && x.took >= peers[len(peers)/2]+leastExcess:
 		s.slowAt, m.brakes = append(s.slowAt[max(0, len(s.slowAt)-maxSpared+1):], x.id), nil
 	case !known:
@@ -79,8 +80,8 @@ func (m *Monitor) retimed(s *seat, x *timing, now time.Time) {
 		m.relapsed(s, next, longestSlowPause, now)
 	case r != nil:
 	case ratio < margin:
-		if s.timings = append(s.timings, *x); len(s.timings) >= entropy.ProbationJobs {
-			m.forgive(s, entropy.RestrictSlow, endedNormal, "its recent jobs took a normal time", now)
+		if s.timings = append(s.timings, *x); len(s.timings) >= jobs.ProbationJobs {
+			m.forgive(s, jobs.RestrictSlow, endedNormal, "its recent jobs took a normal time", now)
 		}
 	default:
 		if s.timings = nil; now.Sub(s.slow.raised) >= repeatInterval {
@@ -160,7 +161,7 @@ func (s *seat) newSlowAlarm(runs []timing, slowdown, p, limit float64) *alarm {
 		a.examples = append(a.examples, "job/"+string(runs[i].job))
 	}
 	takes := runs[len(runs)-1].took
-	a.remedy = entropy.Restriction{Kind: entropy.RestrictSlow, Tenant: a.Tenant, Reason: a.Why, Trials: entropy.ProbationJobs, Slowdown: slowdown,
+	a.remedy = entropy.Restriction{Kind: jobs.RestrictSlow, Tenant: a.Tenant, Reason: a.Why, Trials: jobs.ProbationJobs, Slowdown: slowdown,
 		Takes: entropy.Duration(takes), Pause: entropy.Duration(min(max(slowPause*takes, firstPause), longestSlowPause).Round(time.Second))}
 	return a
 }

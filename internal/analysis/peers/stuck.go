@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/format/joblabel"
 )
 
@@ -94,7 +96,7 @@ func normOf(w *work, array entropy.JobID) *norm {
 	n := float64(len(all))
 	student := math.Sqrt(n * (math.Exp(stuckZ*stuckZ*(n-1.5)/((n-1)*(n-1))) - 1))
 	factor := math.Exp(min(student*spread, math.Log(1000)))
-	limit := min(max(factor, stuckFactor)*float64(x.usual), float64(entropy.MaxTTL))
+	limit := min(max(factor, stuckFactor)*float64(x.usual), float64(actions.MaxTTL))
 	x.limit = max(time.Duration(limit), time.Duration(margin*float64(all[len(all)-1])), leastStuck)
 	if x.longest = all[len(all)-1]; x.own > 0 && x.own < leastRuns { // this array's jobs may take longer than those of earlier arrays
 		x.limit = max(x.limit, stuckFactor*slices.Min(own))
@@ -291,7 +293,7 @@ func (m *Monitor) raiseStuck(x *norm, now time.Time) {
 		}
 		x.alarmed++
 		p := x.chance()
-		a.stuck = &alarm{Alarm: Alarm{Channel: entropy.ChannelStuck, Tenant: a.key.Tenant, Worker: a.worker, Job: a.job.ID, Why: x.why(a, now)}, from: a.active(),
+		a.stuck = &alarm{Alarm: Alarm{Channel: analysis.ChannelStuck, Tenant: a.key.Tenant, Worker: a.worker, Job: a.job.ID, Why: x.why(a, now)}, from: a.active(),
 			p: p, limit: p, n: x.runs, examples: []string{"job/" + string(a.job.ID)}, assignment: a.id, restart: x.mayRestart(a)}
 		a.stuck.Label, a.stuck.name = labelOf(a.job), a.job.Spec.Name
 		m.raise(a.stuck, now)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func (l *lab) batch(w entropy.WorkerID, n int, takes time.Duration) (jobs []*entropy.Job) {
@@ -53,7 +54,7 @@ func (l *lab) emptyBatch(w entropy.WorkerID, n int) {
 
 func TestTwoFastWorkersDoNotClearEachOther(t *testing.T) {
 	l := newLab()
-	l.Worker(&entropy.Worker{ID: "worse", State: entropy.WorkerAlive}, l.now)
+	l.Worker(&jobs.Worker{ID: "worse", State: jobs.WorkerAlive}, l.now)
 	l.batch("good", 6, time.Minute)
 	l.emptyBatch("bad", 6)
 	l.batch("good", 1, time.Minute)
@@ -100,14 +101,14 @@ func TestAPeerOutsideItsCommandMakesNoWorkerFast(t *testing.T) {
 func TestRunsThatEndBeforeAHeartbeatCountWithTheirCommandTime(t *testing.T) {
 	const s = entropy.Duration(time.Second)
 	for name, c := range map[string]struct {
-		usage entropy.Usage
+		usage jobs.Usage
 		want  string
 	}{
-		"command": {entropy.Usage{Wall: 4 * s, Setup: s}, "at least 3s on other workers"},
-		"setup":   {entropy.Usage{Wall: 4 * s, Setup: 4*s - s/10}, noAlarm},
-		"inputs":  {entropy.Usage{Wall: s / 10}, noAlarm},
+		"command": {jobs.Usage{Wall: 4 * s, Setup: s}, "at least 3s on other workers"},
+		"setup":   {jobs.Usage{Wall: 4 * s, Setup: 4*s - s/10}, noAlarm},
+		"inputs":  {jobs.Usage{Wall: s / 10}, noAlarm},
 	} {
-		for _, end := range []entropy.AttemptEnd{entropy.EndSucceeded, entropy.EndFailed, entropy.EndCanceled} {
+		for _, end := range []jobs.AttemptEnd{entropy.EndSucceeded, jobs.EndFailed, jobs.EndCanceled} {
 			t.Run(name+" "+string(end), func(t *testing.T) {
 				l := newLab()
 				l.RequireHeartbeats()
@@ -138,7 +139,7 @@ func TestAFailedAttemptAndARunningOneShowAFastWorker(t *testing.T) {
 	l.batch("bad", 6, 40*time.Millisecond)
 	l.now = epoch.Add(3 * time.Second)
 	j := done(failing, l.now)
-	j.Attempts[0].End, j.Attempts[0].Usage = entropy.EndFailed, &entropy.Usage{Wall: entropy.Duration(3 * time.Second)}
+	j.Attempts[0].End, j.Attempts[0].Usage = jobs.EndFailed, &jobs.Usage{Wall: entropy.Duration(3 * time.Second)}
 	l.Job(j, l.now)
 	l.Tick(l.now)
 	l.wantAlarm(t, noAlarm)
@@ -167,7 +168,7 @@ func TestFailuresBeforeARetryMakeNoWorkerFast(t *testing.T) {
 		j := l.start("good", "sim")
 		l.now = l.now.Add(4 * time.Second)
 		j = done(j, l.now)
-		j.Attempts[0].End, j.Attempts[0].Usage = entropy.EndFailed, &entropy.Usage{Wall: entropy.Duration(4 * time.Second)}
+		j.Attempts[0].End, j.Attempts[0].Usage = jobs.EndFailed, &jobs.Usage{Wall: entropy.Duration(4 * time.Second)}
 		l.Job(j, l.now)
 	}
 	l.now = l.now.Add(time.Second)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/schedules"
 )
 
 // Work identifies a group of one tenant's jobs whose durations are compared. Jobs are grouped by name. Unnamed jobs are
@@ -38,7 +39,7 @@ func keyOf(j *entropy.Job) Work {
 		h.Write([]byte(j.Spec.Inputs[i].SHA256))
 	}
 	k.Command = h.Sum64()
-	if j.Spec.Labels[entropy.LabelSchedule] != "" { // a scheduled job's variables contain the time, so they differ in each run
+	if j.Spec.Labels[schedules.LabelSchedule] != "" { // a scheduled job's variables contain the time, so they differ in each run
 		return k
 	}
 	for name, value := range j.Spec.Env {

@@ -14,6 +14,11 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/schedules"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
@@ -47,7 +52,7 @@ func (l Limits) Level(sizes []int) int {
 
 // Entry is an event of a history.
 type Entry struct {
-	entropy.LedgerEntry // Row is 0 for an event that came from another embedded ledger
+	analysis.LedgerEntry // Row is 0 for an event that came from another embedded ledger
 
 	ID     string
 	Series Series
@@ -63,7 +68,7 @@ type Series struct {
 
 // The origins of the rows that are not external events.
 const (
-	journalOrigin  = entropy.OriginJournal
+	journalOrigin  = analysis.OriginJournal
 	analyzerOrigin = "analyzer"
 )
 
@@ -102,7 +107,7 @@ func New(l Limits, entries []Entry) *Summary {
 }
 
 // Add processes the next row of a ledger. It keeps a reduced copy that shares no memory with the row.
-func (s *Summary) Add(row *entropy.LedgerEntry) {
+func (s *Summary) Add(row *analysis.LedgerEntry) {
 	e := row.Decoded
 	if e == nil {
 		if e = &s.event; s.reader.Event(row.Event, e) != nil {
@@ -130,10 +135,10 @@ func classify(origin string, e *entropy.Event) (s Series, id string, ok bool) {
 	kind, _ := entropy.SplitEntity(e.EntityID)
 	switch {
 	case e.Finding():
-		if s = (Series{Kind: Analyzer, Name: e.Type}); e.Type == entropy.EntropyRecovered {
-			s.Name = entropy.EntropyDeviation
+		if s = (Series{Kind: Analyzer, Name: e.Type}); e.Type == analysis.EntropyRecovered {
+			s.Name = analysis.EntropyDeviation
 		}
-		return s, "", origin == analyzerOrigin && (s.Name == entropy.EntropyDeviation || s.Name == entropy.EntropyMuted || s.Name == entropy.EntropyAdopted)
+		return s, "", origin == analyzerOrigin && (s.Name == analysis.EntropyDeviation || s.Name == analysis.EntropyMuted || s.Name == analysis.EntropyAdopted)
 	case e.EntityID == "" || e.Type == "":
 		return s, "", false
 	case origin != journalOrigin && e.CorrelationID == "":
@@ -144,16 +149,16 @@ func classify(origin string, e *entropy.Event) (s Series, id string, ok bool) {
 		return Series{Kind: Jobs, Name: specOf(e.Attrs).Name}, e.EntityID, true
 	case kind == entropy.KindJob:
 		return s, e.EntityID, true
-	case kind == entropy.KindAction:
+	case kind == actions.KindAction:
 		return Series{Kind: kind, Name: commandOf(e.Attrs)}, "", true
 	}
-	return Series{Kind: kind, Name: e.EntityID}, "", kind == entropy.KindWorker || slices.Contains(otherTypes, e.Type)
+	return Series{Kind: kind, Name: e.EntityID}, "", kind == core.KindWorker || slices.Contains(otherTypes, e.Type)
 }
 
 // otherTypes lists the journal's event types that a history keeps, besides those of jobs, actions and workers. The query
 // for ClickHouse has the same list.
-var otherTypes = []string{entropy.ScheduleFired, entropy.SchedulePaused, entropy.ScheduleResumed, entropy.ScheduleUpdated, entropy.ScheduleDeleted,
-	entropy.PolicyChanged}
+var otherTypes = []string{schedules.ScheduleFired, schedules.SchedulePaused, schedules.ScheduleResumed, schedules.ScheduleUpdated, schedules.ScheduleDeleted,
+	service.PolicyChanged}
 
 // mostOfJob is the maximum number of events kept for one job, which matters if it is retried or checkpointed very often.
 const mostOfJob = 64
@@ -197,7 +202,7 @@ func (s *Summary) trim() {
 	for key, items := range s.series {
 		if key.Kind != Analyzer {
 			all = append(all, active{key, items[len(items)-1].place})
-		} else if key.Name != entropy.EntropyMuted {
+		} else if key.Name != analysis.EntropyMuted {
 			s.cut(key, s.limits.Findings)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"weak"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/recall"
 )
 
@@ -18,9 +19,9 @@ func TestAddKeepsNoPayload(t *testing.T) {
 	body := fmt.Appendf(nil, `{"id":"a","event_type":"t","entity_id":"a:1","attrs":%s}`, attrs)
 	decoded := &entropy.Event{ID: "b", Type: "t", EntityID: "a:1", Attrs: []byte(attrs)}
 	weakBody, weakDecoded := weak.Make(&body[0]), weak.Make(decoded)
-	s.Add(&entropy.LedgerEntry{Row: 1, Origin: "http", Event: body})
-	s.Add(&entropy.LedgerEntry{Row: 2, Origin: "http", Decoded: decoded})
-	s.Add(&entropy.LedgerEntry{Row: 3, Origin: "http", Event: []byte(`{"id":"c","event_type":"t","entity_id":"a:1","attrs":{"value":7}}`)})
+	s.Add(&analysis.LedgerEntry{Row: 1, Origin: "http", Event: body})
+	s.Add(&analysis.LedgerEntry{Row: 2, Origin: "http", Decoded: decoded})
+	s.Add(&analysis.LedgerEntry{Row: 3, Origin: "http", Event: []byte(`{"id":"c","event_type":"t","entity_id":"a:1","attrs":{"value":7}}`)})
 	runtime.GC()
 	if weakBody.Value() != nil || weakDecoded.Value() != nil {
 		t.Error("the summary refers to a row's memory")

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
@@ -60,10 +61,10 @@ func reduce(entry *Entry, e *entropy.Event) json.RawMessage {
 	case e.Type == entropy.JobSubmitted && entry.Origin == journalOrigin:
 		spec, _ := json.Marshal(specOf(e.Attrs)) // cannot fail: the value has only strings
 		r.Attrs = pick(append([]byte(`{"spec":`), spec...), e.Attrs, keptJournal)
-	case e.Type == entropy.PolicyChanged && entry.Origin == journalOrigin:
-		queues := map[string]entropy.QueuePolicy{}
+	case e.Type == service.PolicyChanged && entry.Origin == journalOrigin:
+		queues := map[string]service.QueuePolicy{}
 		for _, name := range skim.PausedQueues(e.Attrs) {
-			queues[name] = entropy.QueuePolicy{Paused: true}
+			queues[name] = service.QueuePolicy{Paused: true}
 		}
 		r.Attrs, _ = json.Marshal(map[string]any{"policy": map[string]any{"queues": queues}}) // cannot fail: these are plain values
 	case entry.Origin == journalOrigin:

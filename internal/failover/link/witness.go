@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/failover"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -45,7 +45,7 @@ func OpenWitness(path, name string, log *slog.Logger) (*Witness, error) {
 
 // Order applies o, the instruction in a heartbeat reply that makes this worker the witness and gives it the planes'
 // addresses and the keys. o is nil if the worker is not the witness.
-func (w *Witness) Order(o *entropy.WitnessOrder) {
+func (w *Witness) Order(o *core.WitnessOrder) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	old := w.record.Order
@@ -70,7 +70,7 @@ func (w *Witness) Run(ctx context.Context) {
 	}
 }
 
-func (w *Witness) serve(ctx context.Context, o *entropy.WitnessOrder) {
+func (w *Witness) serve(ctx context.Context, o *core.WitnessOrder) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	ctx, stop := context.WithCancel(ctx)
@@ -105,7 +105,7 @@ type Answer struct {
 }
 
 // answer answers a plane's questions until the link fails.
-func (w *Witness) answer(c *Conn, o *entropy.WitnessOrder) (err error) {
+func (w *Witness) answer(c *Conn, o *core.WitnessOrder) (err error) {
 	boot, _ := boottime.BootID() // used only for a warning
 	for err = c.Send(WitnessHello{w.name, boot}); err == nil; {
 		var q Question

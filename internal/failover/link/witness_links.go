@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/host/locate"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -28,7 +28,7 @@ func PairName(key ed25519.PublicKey) string { return "pair/" + hex.EncodeToStrin
 // witnessLinks keeps a witness connected to the planes of one order.
 type witnessLinks struct {
 	witness *Witness
-	order   *entropy.WitnessOrder
+	order   *core.WitnessOrder
 	calling sync.Map // the addresses that are being called
 	linked  sync.Map // those of them that have answered, each with the address that it resolved to
 }

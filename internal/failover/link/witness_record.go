@@ -11,7 +11,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/failover"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -22,7 +22,7 @@ const WitnessFile = "witness.json"
 
 type witnessRecord struct {
 	ID       string                    `json:"id"`
-	Order    *entropy.WitnessOrder     `json:"order,omitempty"`
+	Order    *core.WitnessOrder        `json:"order,omitempty"`
 	Grants   map[string]failover.Grant `json:"grants"`          // by pair
 	Acked    map[string]failover.Mark  `json:"acked,omitempty"` // by pair
 	Checksum uint32                    `json:"checksum,omitempty"`

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/connect"
 	"github.com/entropy-fabric/entropy/internal/failover"
 	"github.com/entropy-fabric/entropy/internal/failover/link"
@@ -95,17 +96,17 @@ func (r Record) Write(dir string) error {
 }
 
 // Joined returns the initial record of a standby that was invited by the control plane at the given address.
-func Joined(id, address string, secure bool, in entropy.StandbyInvitation) Record {
+func Joined(id, address string, secure bool, in core.StandbyInvitation) Record {
 	return Record{State: failover.State{ID: id, Role: failover.Behind, Partner: in.ID}, Secret: hex.EncodeToString(in.Secret), Address: address, Secure: secure}
 }
 
 // Invite makes a new standby this plane's partner, replacing any earlier one.
-func (p *Plane) Invite(q entropy.StandbyJoin) (entropy.StandbyInvitation, error) {
+func (p *Plane) Invite(q core.StandbyJoin) (core.StandbyInvitation, error) {
 	return p.invite(q, false)
 }
 
 // InviteByToken is like Invite, for a standby that has presented a standby token.
-func (p *Plane) InviteByToken(q entropy.StandbyJoin) (entropy.StandbyInvitation, error) {
+func (p *Plane) InviteByToken(q core.StandbyJoin) (core.StandbyInvitation, error) {
 	return p.invite(q, true)
 }
 
@@ -115,8 +116,8 @@ func (p *Plane) OpenToAdmins() bool {
 	return r.ID != "" && !r.ByToken
 }
 
-func (p *Plane) invite(q entropy.StandbyJoin, byToken bool) (in entropy.StandbyInvitation, err error) {
-	if err := entropy.ValidateID("id", q.ID); err != nil {
+func (p *Plane) invite(q core.StandbyJoin, byToken bool) (in core.StandbyInvitation, err error) {
+	if err := core.ValidateID("id", q.ID); err != nil {
 		return in, err
 	}
 	settings := p.cfg.Settings()
@@ -131,7 +132,7 @@ func (p *Plane) invite(q entropy.StandbyJoin, byToken bool) (in entropy.StandbyI
 			return
 		}
 		p.settings, r.Name, r.ByToken = settings, "", byToken
-		r.Partner, in = q.ID, entropy.StandbyInvitation{ID: r.ID, Secret: r.secret()}
+		r.Partner, in = q.ID, core.StandbyInvitation{ID: r.ID, Secret: r.secret()}
 	}); failed != nil {
 		return in, failed
 	}

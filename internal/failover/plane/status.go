@@ -7,21 +7,21 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/failover"
 	"github.com/entropy-fabric/entropy/internal/failover/replica"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Status reports whether a failover would work now. It returns nil if the plane has no partner.
-func (p *Plane) Status() *entropy.FailoverStatus {
+func (p *Plane) Status() *core.FailoverStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := p.current()
 	if r.ID == "" {
 		return nil
 	}
-	s := &entropy.FailoverStatus{Synchronous: true, Standby: r.Address, Witness: p.wantedWitness(), Warning: p.warning()}
+	s := &core.FailoverStatus{Synchronous: true, Standby: r.Address, Witness: p.wantedWitness(), Warning: p.warning()}
 	s.Reason, s.Problem = p.problem()
 	if s.Ready = s.Problem == ""; !p.heard.IsZero() {
 		s.SeenAt = new(p.heard.UTC())

@@ -9,7 +9,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/failover"
 	"github.com/entropy-fabric/entropy/internal/failover/link"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -49,7 +49,7 @@ func (p *Plane) witnessChanged() bool {
 
 // WitnessOrder returns the addresses and keys that a worker needs to act as the witness, to be sent in its heartbeat
 // reply. It returns nil if the worker is not the witness.
-func (p *Plane) WitnessOrder(worker string) *entropy.WitnessOrder {
+func (p *Plane) WitnessOrder(worker string) *core.WitnessOrder {
 	p.mu.Lock()
 	r, wanted := p.current(), p.wantedWitness()
 	p.mu.Unlock()
@@ -57,7 +57,7 @@ func (p *Plane) WitnessOrder(worker string) *entropy.WitnessOrder {
 		return nil
 	}
 	key := link.PlaneKey(r.secret()).Public().(ed25519.PublicKey)
-	return &entropy.WitnessOrder{Planes: p.Addresses(), PlaneKey: key, Key: link.WitnessKey(r.secret(), worker).Seed()}
+	return &core.WitnessOrder{Planes: p.Addresses(), PlaneKey: key, Key: link.WitnessKey(r.secret(), worker).Seed()}
 }
 
 // askWitness polls a witness, and claims the right to continue alone when the partner is silent or unhealthy. Before it

@@ -9,7 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/settings"
 	"github.com/entropy-fabric/entropy/persistence/artifact"
 	"github.com/entropy-fabric/entropy/persistence/backup"
@@ -55,8 +56,8 @@ func (d Dir) lost(ctx context.Context, gone []string) ([]string, error) {
 		if r, err = journal.OpenReader(ctx, d.join(journalFile)); err != nil {
 			return nil, err
 		}
-		err = errors.Join(r.Documents(ctx, entropy.KindSecret, func(doc entropy.Document) error {
-			needed = append(needed, secretsFolder+doc.(*entropy.Secret).File)
+		err = errors.Join(r.Documents(ctx, auth.KindSecret, func(doc core.Document) error {
+			needed = append(needed, secretsFolder+doc.(*auth.Secret).File)
 			return nil
 		}), r.Close())
 	}

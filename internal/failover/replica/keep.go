@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/files/datadir"
 	"github.com/entropy-fabric/entropy/internal/files/floor"
 	"github.com/entropy-fabric/entropy/internal/host/system"
@@ -69,7 +69,7 @@ func (d Dir) copyTo(ctx context.Context, to string) error {
 		if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
 			return err
 		}
-		if entropy.ValidSHA256(e.Name()) && os.Link(d.join(rel), name) == nil {
+		if core.ValidSHA256(e.Name()) && os.Link(d.join(rel), name) == nil {
 			return nil
 		}
 		if info, err := e.Info(); err == nil && datadir.Apart(d.Path, d.join(rel)) { // the file store may be far larger than this disk

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/internal/failover"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
@@ -71,7 +71,7 @@ func TestOnlyCurrentSecretsAreLost(t *testing.T) {
 	t.Parallel()
 	d, j := withJournal(t, []string{"store/blob/needed"}, nil)
 	for name, files := range map[string][]string{"changed": {"replaced", "current"}, "unset": {"removed", ""}, "intact": {"present"}} {
-		s := &entropy.Secret{Tenant: "lab", Name: name}
+		s := &auth.Secret{Tenant: "lab", Name: name}
 		for _, file := range files {
 			ch, err := s.Set(file, "admin:t", time.Now())
 			if err == nil {
@@ -80,7 +80,7 @@ func TestOnlyCurrentSecretsAreLost(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s = ch.State.(*entropy.Secret)
+			s = ch.State.(*auth.Secret)
 		}
 	}
 	gone := []string{"secrets/current", "secrets/removed", "secrets/replaced", "store/blob/needed", "store/blob/pruned"}

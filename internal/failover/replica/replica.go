@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/failover"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/host/system"
@@ -50,7 +51,7 @@ func Position(h failover.History) entropy.Position {
 
 // HistoryAt converts a journal position to a History. The fields for the other databases stay zero.
 func HistoryAt(position string) failover.History {
-	pos, _ := entropy.ParsePosition(position) // an invalid position counts as unknown
+	pos, _ := core.ParsePosition(position) // an invalid position counts as unknown
 	return failover.History{Epoch: pos.Epoch, Seq: pos.Seq}
 }
 

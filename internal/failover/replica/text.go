@@ -1,6 +1,6 @@
 package replica
 
-// The values of [entropy.FailoverStatus.Reason].
+// The values of [core.FailoverStatus.Reason].
 const (
 	ReasonPrimary  = "primary"
 	ReasonStandby  = "standby"

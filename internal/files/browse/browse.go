@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/download"
@@ -38,7 +39,7 @@ type keptList struct {
 }
 
 type listKey struct {
-	who     entropy.Principal
+	who     core.Principal
 	job     entropy.JobID
 	created int64 // another job may take the ID of a pruned one
 	version uint64
@@ -112,7 +113,7 @@ func (b *Browser) stored(ctx context.Context, j *entropy.Job) (changes.Stored, e
 	if !isLong(j) {
 		return b.read(ctx, j)
 	}
-	key := listKey{entropy.PrincipalFrom(ctx), j.ID, j.CreatedAt.UnixNano(), j.Version}
+	key := listKey{core.PrincipalFrom(ctx), j.ID, j.CreatedAt.UnixNano(), j.Version}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if i := slices.IndexFunc(b.kept, func(k *keptList) bool { return k.key == key }); i >= 0 {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
@@ -26,7 +28,7 @@ type plane struct {
 func (p *plane) ArchiveArtifacts(ctx context.Context, q entropy.ArtifactQuery) (io.ReadCloser, error) {
 	p.requests++
 	content, ok := p.blobs[q.Names[0]]
-	if q.Changes && entropy.PrincipalFrom(ctx).Name != "ann" {
+	if q.Changes && core.PrincipalFrom(ctx).Name != "ann" {
 		return nil, entropy.Errorf(entropy.CodeForbidden, "only the owner")
 	} else if !ok {
 		return nil, entropy.Errorf(entropy.CodeNotFound, "gone")
@@ -56,16 +58,16 @@ func wrote(t *testing.T, paths ...string) (*plane, *entropy.Job) {
 		t.Fatal(err)
 	}
 	now := time.Now()
-	d := entropy.FileDelivery{Changes: &entropy.Tree{SHA256: tree.Sum(manifest), Files: len(paths)}, ExpiresAt: now.Add(time.Hour)}
+	d := jobs.FileDelivery{Changes: &entropy.Tree{SHA256: tree.Sum(manifest), Files: len(paths)}, ExpiresAt: now.Add(time.Hour)}
 	j := &entropy.Job{ID: "j", Number: 7, State: entropy.Succeeded, Spec: entropy.JobSpec{Project: new(entropy.Tree)},
 		Artifacts: []entropy.Artifact{{Name: "model", Size: 7, SHA256: tree.Sum([]byte("weights"))}},
-		Attempts:  []entropy.Attempt{{Number: 1, EndedAt: &now, Deliveries: []entropy.FileDelivery{d}}}}
+		Attempts:  []entropy.Attempt{{Number: 1, EndedAt: &now, Deliveries: []jobs.FileDelivery{d}}}}
 	return &plane{blobs: map[string][]byte{"model": []byte("weights"), tree.Sum(pack): pack, tree.Sum(manifest): manifest, tree.Sum(state): state}}, j
 }
 
 func as(t *testing.T, name string) context.Context {
 	t.Helper()
-	return entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RolePerson, Name: name})
+	return core.WithPrincipal(t.Context(), core.Principal{Role: core.RolePerson, Name: name})
 }
 
 func list(ctx context.Context, t *testing.T, b *Browser, j *entropy.Job, q Query) (l FileList, paths string) {

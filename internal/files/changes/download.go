@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/download"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
@@ -77,7 +78,7 @@ func (s *remote) manifest(ctx context.Context, id entropy.JobID, sum string) (*t
 }
 
 // tree returns the changes of a delivery.
-func (s *remote) tree(ctx context.Context, j *entropy.Job, t *entropy.Attempt, d *entropy.FileDelivery) (shipped.State, error) {
+func (s *remote) tree(ctx context.Context, j *entropy.Job, t *entropy.Attempt, d *jobs.FileDelivery) (shipped.State, error) {
 	return shipped.ReadTree(j, t, d, func(sum string, use func(io.Reader) error) error {
 		r, err := s.read(ctx, download.Source{Job: j.ID, Changes: true}, sum, sum)
 		if err != nil {

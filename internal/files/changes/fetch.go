@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -109,7 +111,7 @@ func (f *fetcher) fetch(ctx context.Context, j *entropy.Job, dir string) error {
 		f.Notef("job %s has no files to fetch", name)
 	case j.Spec.Project == nil:
 		f.Notef("job %s has no files to fetch; to keep a command's files, submit it with --here or --artifact", name)
-	case f.stored == nil && here != nil && j.Spec.ArtifactsOn != entropy.ArtifactsOnSuccess:
+	case f.stored == nil && here != nil && j.Spec.ArtifactsOn != jobs.ArtifactsOnSuccess:
 		f.Notef("job %s has no stored changes", name)
 	case f.stored == nil:
 		f.Notef("job %s has no stored changes: it made none, discarded them, or ran under a release before 0.5.0", name)
@@ -244,13 +246,13 @@ func sameFile(a, b string) bool {
 // IsOwnJob reports whether the caller submitted a job. Another user's job must not choose where this process writes.
 func IsOwnJob(ctx context.Context, service entropy.Service, j *entropy.Job) (bool, error) {
 	client, ok := service.(interface {
-		Session(ctx context.Context) (entropy.SessionInfo, error)
+		Session(ctx context.Context) (core.SessionInfo, error)
 	})
 	if !ok {
-		return entropy.PrincipalFrom(ctx).String() == j.Principal, nil
+		return core.PrincipalFrom(ctx).String() == j.Principal, nil
 	}
 	who, err := client.Session(ctx)
-	return err == nil && (who.Role == entropy.RoleJob || entropy.Principal{Role: who.Role, Name: who.Name}.String() == j.Principal), err
+	return err == nil && (who.Role == core.RoleJob || core.Principal{Role: who.Role, Name: who.Name}.String() == j.Principal), err
 }
 
 // plan creates the directories, and returns the other changes that have not arrived. If keepUndone is true, it leaves out

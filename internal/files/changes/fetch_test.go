@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -79,7 +81,7 @@ func TestALongListOfDeclinedFilesKeepsThoseOfPredecessors(t *testing.T) {
 }
 
 func TestOnlyTheUsersOwnJobChoosesTheDirectoryOfAFetch(t *testing.T) {
-	base, ann := directoryWith(t, map[string]string{"current/out": "mine", "own/out": "mine"}).root.Name(), entropy.Principal{Name: "ann"}
+	base, ann := directoryWith(t, map[string]string{"current/out": "mine", "own/out": "mine"}).root.Name(), core.Principal{Name: "ann"}
 	t.Chdir(filepath.Join(base, "current"))
 	own, err := dirid.Of(filepath.Join(base, "own"))
 	if err != nil {
@@ -102,9 +104,9 @@ func TestOnlyTheUsersOwnJobChoosesTheDirectoryOfAFetch(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f, j := newFetcher(knownJobs{}, Observer{}), &entropy.Job{Principal: ann.String(), Spec: entropy.JobSpec{Here: c.here}}
 			if c.other {
-				j.Principal = entropy.Principal{Name: "bob"}.String()
+				j.Principal = core.Principal{Name: "bob"}.String()
 			}
-			opened, err := "", f.open(entropy.WithPrincipal(t.Context(), ann), j, c.dir)
+			opened, err := "", f.open(core.WithPrincipal(t.Context(), ann), j, c.dir)
 			if f.dir != nil {
 				defer f.dir.root.Close()
 				opened = filepath.Base(f.dir.root.Name())
@@ -127,16 +129,16 @@ func TestAReplacedResultIsKeptUnlessItCanBeFetchedAgain(t *testing.T) {
 	}).Encode()
 	changes, late := &entropy.Tree{SHA256: tree.Sum(manifest)}, time.Now().Add(minRecovery+day)
 	for name, c := range map[string]struct {
-		delivery entropy.FileDelivery
+		delivery jobs.FileDelivery
 		kept     bool
 	}{
-		"stored long enough":      {delivery: entropy.FileDelivery{Changes: changes, ExpiresAt: late}},
-		"expires soon":            {delivery: entropy.FileDelivery{Changes: changes, ExpiresAt: late.Add(-2 * day)}, kept: true},
-		"recovered after a crash": {delivery: entropy.FileDelivery{Changes: changes, ExpiresAt: late, Recovered: true}, kept: true},
-		"not stored":              {delivery: entropy.FileDelivery{ExpiresAt: late}, kept: true},
+		"stored long enough":      {delivery: jobs.FileDelivery{Changes: changes, ExpiresAt: late}},
+		"expires soon":            {delivery: jobs.FileDelivery{Changes: changes, ExpiresAt: late.Add(-2 * day)}, kept: true},
+		"recovered after a crash": {delivery: jobs.FileDelivery{Changes: changes, ExpiresAt: late, Recovered: true}, kept: true},
+		"not stored":              {delivery: jobs.FileDelivery{ExpiresAt: late}, kept: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			earlier := &entropy.Job{ID: "a", Attempts: []entropy.Attempt{{Deliveries: []entropy.FileDelivery{c.delivery}}}}
+			earlier := &entropy.Job{ID: "a", Attempts: []entropy.Attempt{{Deliveries: []jobs.FileDelivery{c.delivery}}}}
 			r := &recovery{remote: newRemote(knownJobs{jobs: map[entropy.JobID]*entropy.Job{"a": earlier}}, nil)}
 			r.loaded.Store(changes.SHA256, manifest)
 			d := directoryWith(t, map[string]string{"out": "old"})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/download"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -105,7 +106,7 @@ func IsOnlyCopy(err error) bool {
 }
 
 // delayed returns a delivery of the job that waits for disk space on the control plane, or nil.
-func delayed(j *entropy.Job) *entropy.FileDelivery {
+func delayed(j *entropy.Job) *jobs.FileDelivery {
 	for _, d := range slices.Backward(j.Deliveries()) {
 		if d.Pending && d.Problem != "" {
 			return &d
@@ -137,7 +138,7 @@ func WaitsForRoom(ctx context.Context, service entropy.Service, id entropy.JobID
 func Await(ctx context.Context, service entropy.Service, j *entropy.Job, notef func(string, ...any)) (_ *entropy.Job, err error) {
 	const quickPolls = 7
 	emptyPolls := 30 // after emptyPolls, a worker that holds no results counts as having lost the files
-	if slices.ContainsFunc(j.Deliveries(), func(d entropy.FileDelivery) bool { return d.Pending && d.Recovered }) {
+	if slices.ContainsFunc(j.Deliveries(), func(d jobs.FileDelivery) bool { return d.Pending && d.Recovered }) {
 		emptyPolls = 3600 // about an hour, because a worker does not list recovered files among its results
 	}
 	for poll, explained := 0, false; len(Senders(j)) > 0; poll++ {
@@ -155,7 +156,7 @@ func Await(ctx context.Context, service entropy.Service, j *entropy.Job, notef f
 			workers, err := service.Workers(ctx)
 			sending := func(w entropy.WorkerInfo) bool {
 				empty := poll > emptyPolls && w.Spooled == 0 && w.LastHeartbeat != nil && w.LastHeartbeat.After(j.FinishedAt.Add(time.Second))
-				return w.State == entropy.WorkerAlive && !empty && slices.Contains(Senders(j), w.ID)
+				return w.State == jobs.WorkerAlive && !empty && slices.Contains(Senders(j), w.ID)
 			}
 			if err == nil && !slices.ContainsFunc(workers, sending) {
 				return service.Job(ctx, j.ID)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -225,7 +226,7 @@ func (l *listing) addAttempt(ctx context.Context, j *entropy.Job, t *entropy.Att
 	if j.Spec.Project != nil && t.StartedAt != nil && t.Usage == nil && len(t.Deliveries)+len(shipped.LostCopies(j, t)) == 0 {
 		l.Notef("warning: %s", shipped.Unsaved(j, t))
 	}
-	byRank := func(a, b entropy.FileDelivery) int { return t.Member(a.AssignmentID) - t.Member(b.AssignmentID) }
+	byRank := func(a, b jobs.FileDelivery) int { return t.Member(a.AssignmentID) - t.Member(b.AssignmentID) }
 	for _, d := range slices.SortedFunc(slices.Values(t.Deliveries), byRank) {
 		if d.Recovered {
 			continue
@@ -244,7 +245,7 @@ func (l *listing) addAttempt(ctx context.Context, j *entropy.Job, t *entropy.Att
 }
 
 // readDelivery returns the changes of a delivery, and records what is missing from them.
-func (l *listing) readDelivery(ctx context.Context, j *entropy.Job, t *entropy.Attempt, d *entropy.FileDelivery) (shipped.State, error) {
+func (l *listing) readDelivery(ctx context.Context, j *entropy.Job, t *entropy.Attempt, d *jobs.FileDelivery) (shipped.State, error) {
 	if d.Problem != "" && !d.Pending { // CheckArrived reports the others
 		l.lack(undeliveredError{fmt.Errorf("job %s on worker %s: %s", shipped.Name(j), shipped.WorkerOf(t, d.AssignmentID), d.Problem)})
 	}

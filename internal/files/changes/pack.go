@@ -12,13 +12,14 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 const (
 	// maxBlobs is how many blobs an assignment can stage besides the state and the manifest.
-	maxBlobs = entropy.MaxJobArtifacts - 2
+	maxBlobs = jobs.MaxJobArtifacts - 2
 	// tinyFile is the size in bytes below which files get packs of their own. Those are logs and settings, which are often
 	// ignored or rewritten, and the next job can reuse a pack only with all of its files.
 	tinyFile = 16 << 10

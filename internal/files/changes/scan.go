@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
@@ -73,8 +73,8 @@ func Scan(dir string, start *Start) (l List) {
 	_ = jobfs.Walk(root, ".", func(name string, d fs.DirEntry, err error) error { // errors are recorded in l
 		switch delete(missing, name); {
 		case err != nil, name == ".":
-		case len(l.Entries) == entropy.MaxTreeEntries:
-			l.Problem = fmt.Sprintf("the job changed more than %d files", entropy.MaxTreeEntries)
+		case len(l.Entries) == jobs.MaxTreeEntries:
+			l.Problem = fmt.Sprintf("the job changed more than %d files", jobs.MaxTreeEntries)
 			return fs.SkipAll
 		case InGit(d.Name()) || start.Entries[name] == nil && !d.Type().IsRegular() && disposable(root, name):
 			if d.IsDir() {
@@ -82,7 +82,7 @@ func Scan(dir string, start *Start) (l List) {
 				start.checkReferences(root, name)
 				return fs.SkipDir
 			}
-		case !entropy.LocalPath(name):
+		case !jobs.LocalPath(name):
 			l.Problem = "a file name has a line break, or is not valid UTF-8"
 		default:
 			err = l.add(root, name, d, start)
@@ -121,7 +121,7 @@ var toolCaches = []string{".cache", ".ccache", ".gocache", ".jupyter_cache", ".m
 func (s *Start) skip(name string, d fs.DirEntry) {
 	base := d.Name()
 	ownCache := base[0] == '.' && shipped.IsCache(base+"/") && !slices.Contains(toolCaches, base)
-	if s.Skipped == nil || s.Entries[name] != nil || !ownCache && base != ".git" || !entropy.LocalPath(name) {
+	if s.Skipped == nil || s.Entries[name] != nil || !ownCache && base != ".git" || !jobs.LocalPath(name) {
 		return
 	}
 	if info, err := d.Info(); err == nil && collect.WrittenSince(info, s.Placed) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
@@ -55,7 +56,7 @@ func (d *Directory) lacks(ctx context.Context, service entropy.Service, j *entro
 	if err != nil {
 		return true
 	}
-	return j.FilesDeletedAt == nil && slices.ContainsFunc(j.Deliveries(), func(sent entropy.FileDelivery) bool {
+	return j.FilesDeletedAt == nil && slices.ContainsFunc(j.Deliveries(), func(sent jobs.FileDelivery) bool {
 		if sent.Changes == nil || sent.Recovered {
 			return sent.Pending
 		}

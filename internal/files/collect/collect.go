@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // Wanted selects the files of a run to collect.
@@ -25,7 +27,7 @@ type Wanted struct {
 	Artifacts string            // the artifact directory, which is collected in full; need not exist
 	Inputs    string            // the input directory, which symlinks may point into; "" means none
 	Names     map[string]string // maps the container paths of these directories to host paths
-	Globs     []string          // patterns to match in the working and artifact directories; see entropy.ArtifactPatterns
+	Globs     []string          // patterns to match in the working and artifact directories; see jobs.ArtifactPatterns
 	// Written collects every file in the working directory, except unchanged inputs.
 	Written bool
 	// Given lists the inputs that were in the working directory when the run began. Wildcards skip those whose content
@@ -112,7 +114,7 @@ func Find(ctx context.Context, w Wanted) (Found, error) {
 		found.Notes = append(found.Notes, text)
 	}
 	if w.Failed && c.over > 0 {
-		found.Notes = append(found.Notes, fmt.Sprintf("%d files were not kept: the limit is %d", c.over, entropy.MaxJobArtifacts))
+		found.Notes = append(found.Notes, fmt.Sprintf("%d files were not kept: the limit is %d", c.over, jobs.MaxJobArtifacts))
 	}
 	if w.Failed {
 		return found, nil
@@ -124,7 +126,7 @@ func Find(ctx context.Context, w Wanted) (Found, error) {
 		missing = nil
 	}
 	if c.over > 0 {
-		missing = append(missing, fmt.Sprintf("the job has more than %d artifacts; pack them into an archive", entropy.MaxJobArtifacts))
+		missing = append(missing, fmt.Sprintf("the job has more than %d artifacts; pack them into an archive", jobs.MaxJobArtifacts))
 	}
 	if len(missing) > 0 {
 		return found, &missingError{strings.Join(missing, "; ")}
@@ -261,7 +263,7 @@ func (c *collector) add(at *place, rel, name string) {
 			return
 		}
 	}
-	if !twice && (len(c.list) == entropy.MaxJobArtifacts || c.names+len(name) > maxNames) {
+	if !twice && (len(c.list) == jobs.MaxJobArtifacts || c.names+len(name) > maxNames) {
 		c.over++
 		return
 	}
@@ -295,7 +297,7 @@ func (c *collector) add(at *place, rel, name string) {
 
 // maxNames bounds the names of all artifacts together, in bytes: a completion has
 // to fit into a request.
-const maxNames = entropy.MaxRequest / 4
+const maxNames = service.MaxRequest / 4
 
 // maxQuickHash is the size of a small file, in bytes; see Wanted.Unhashed.
 const maxQuickHash = 1 << 20

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -15,11 +16,11 @@ import (
 //
 // During a resource shortage it waits, and calls delayed, unless that is nil, after each try.
 // An error means that ctx ended. The completion is then unchanged.
-func Gather(ctx context.Context, c *entropy.Completion, spec *entropy.JobSpec, w Wanted, delayed func(error)) ([]File, error) {
+func Gather(ctx context.Context, c *jobs.Completion, spec *entropy.JobSpec, w Wanted, delayed func(error)) ([]File, error) {
 	if !keepsArtifacts(spec, c) && (!w.Written || !SavesCopy(spec, c)) {
 		return nil, nil
 	}
-	w.Globs, w.Failed = spec.Artifacts, c.Outcome != entropy.OutcomeSucceeded
+	w.Globs, w.Failed = spec.Artifacts, c.Outcome != jobs.OutcomeSucceeded
 	if w.Written && !keepsArtifacts(spec, c) { // the next attempt continues from these files, so all must be kept
 		w.Globs, w.Failed = nil, false
 	}
@@ -44,9 +45,9 @@ func Gather(ctx context.Context, c *entropy.Completion, spec *entropy.JobSpec, w
 	case err != nil && w.Failed:
 		c.Notes = append(c.Notes, err.Error())
 	case err != nil:
-		c.Outcome, c.Reason, c.Message, c.Result = entropy.OutcomeFailed, entropy.ReasonArtifact, err.Error(), nil
+		c.Outcome, c.Reason, c.Message, c.Result = jobs.OutcomeFailed, entropy.ReasonArtifact, err.Error(), nil
 		c.Permanent = errors.Is(err, ErrMissing)
-		if spec.ArtifactsOn == entropy.ArtifactsOnSuccess {
+		if spec.ArtifactsOn == jobs.ArtifactsOnSuccess {
 			return nil, nil
 		}
 	}
@@ -58,21 +59,21 @@ func Gather(ctx context.Context, c *entropy.Completion, spec *entropy.JobSpec, w
 }
 
 // keepsArtifacts reports whether a run with this completion keeps its artifacts. A run that was stopped to be rerun does not.
-func keepsArtifacts(spec *entropy.JobSpec, c *entropy.Completion) bool {
+func keepsArtifacts(spec *entropy.JobSpec, c *jobs.Completion) bool {
 	switch {
-	case c.Outcome == entropy.OutcomeSucceeded:
+	case c.Outcome == jobs.OutcomeSucceeded:
 		return true
-	case spec.ArtifactsOn == entropy.ArtifactsOnSuccess:
+	case spec.ArtifactsOn == jobs.ArtifactsOnSuccess:
 		return false
-	case c.Outcome == entropy.OutcomeStopped:
+	case c.Outcome == jobs.OutcomeStopped:
 		return c.Reason == entropy.ReasonCancel || c.Reason == entropy.ReasonDeadline
 	}
 	return true
 }
 
 // SavesCopy reports whether a batch job's copy of the submitter's directory is saved after a run with this completion.
-func SavesCopy(spec *entropy.JobSpec, c *entropy.Completion) bool {
-	return keepsArtifacts(spec, c) || c.Outcome == entropy.OutcomeStopped && c.Reason != entropy.ReasonSuperseded && c.Reason != entropy.ReasonCancel
+func SavesCopy(spec *entropy.JobSpec, c *jobs.Completion) bool {
+	return keepsArtifacts(spec, c) || c.Outcome == jobs.OutcomeStopped && c.Reason != entropy.ReasonSuperseded && c.Reason != entropy.ReasonCancel
 }
 
 // markReplaced records in each artifact the hash of the input file with the same name.

@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 )
 
@@ -34,7 +35,7 @@ func openPlace(dir string) (*place, error) {
 // glob collects the files that g matches. It returns a message for each exact name that is missing, and one if the
 // wildcard patterns together matched nothing.
 func (c *collector) glob(g string) (missing []string) {
-	patterns, err := entropy.ArtifactPatterns(g)
+	patterns, err := jobs.ArtifactPatterns(g)
 	if err != nil {
 		return []string{err.Error()}
 	}
@@ -84,7 +85,7 @@ func (c *collector) noMatchMessage(g string, odd, given int) string {
 
 // match collects the matches of the remaining pattern elements in the directory rel. It returns the number of matches
 // that were not skipped.
-func (c *collector) match(at *place, rel, name string, rest []entropy.PatternElement, dir bool) (n int) {
+func (c *collector) match(at *place, rel, name string, rest []jobs.PatternElement, dir bool) (n int) {
 	here := visit{at, name, len(rest)}
 	if c.ctx.Err() != nil || c.visited[here] {
 		return 0
@@ -126,7 +127,7 @@ type visit struct {
 
 // deep implements "**": it matches the rest of a pattern in a directory and all its subdirectories. Like a shell, it
 // enters neither symlinks nor names that begin with a dot.
-func (c *collector) deep(at *place, rel, name string, rest []entropy.PatternElement, dir bool) (n int) {
+func (c *collector) deep(at *place, rel, name string, rest []jobs.PatternElement, dir bool) (n int) {
 	if len(rest) == 1 && rest[0].Text == "*" && !dir {
 		rest = nil // match only files, because a matched directory would include its hidden files
 	}
@@ -140,7 +141,7 @@ func (c *collector) deep(at *place, rel, name string, rest []entropy.PatternElem
 		}
 		below, called := path.Join(rel, entry.Name()), path.Join(name, entry.Name())
 		switch {
-		case entry.IsDir() && files && !entropy.LocalPath(called):
+		case entry.IsDir() && files && !jobs.LocalPath(called):
 			c.leaveOut(called, badName)
 		case entry.IsDir():
 			if here := (visit{at, called, len(rest) + 1}); !c.visited[here] && c.ctx.Err() == nil {
@@ -156,7 +157,7 @@ func (c *collector) deep(at *place, rel, name string, rest []entropy.PatternElem
 }
 
 // enter continues matching from an entry that a pattern element has matched, following it if it is a symlink.
-func (c *collector) enter(at *place, rel, name string, kind fs.FileMode, rest []entropy.PatternElement, dir bool) int {
+func (c *collector) enter(at *place, rel, name string, kind fs.FileMode, rest []jobs.PatternElement, dir bool) int {
 	if kind&fs.ModeSymlink != 0 {
 		var err error
 		if at, rel, kind, err = c.follow(at, rel, len(rest) == 0); err != nil {
@@ -192,7 +193,7 @@ func (c *collector) take(at *place, rel, name string, kind fs.FileMode, dir bool
 func (c *collector) file(at *place, rel, name string, kind fs.FileMode) int {
 	odd := len(c.skipped)
 	switch {
-	case !entropy.LocalPath(name) || !utf8.ValidString(rel):
+	case !jobs.LocalPath(name) || !utf8.ValidString(rel):
 		c.leaveOut(name, badName)
 	case kind != 0:
 		c.leaveOut(name, kindName(kind))
@@ -244,7 +245,7 @@ func (c *collector) tree(at *place, rel, name string) (n int) {
 	if c.ctx.Err() != nil {
 		return 0
 	}
-	if name != "." && !entropy.LocalPath(name) {
+	if name != "." && !jobs.LocalPath(name) {
 		c.leaveOut(name, badName)
 		return 0
 	}
@@ -433,7 +434,7 @@ func enumerate(names []string) string {
 	var b strings.Builder
 	for i, name := range names {
 		q := fmt.Sprintf("%q", name)
-		if i > 0 && b.Len()+len(q) > entropy.MaxMessage/2 {
+		if i > 0 && b.Len()+len(q) > jobs.MaxMessage/2 {
 			fmt.Fprintf(&b, " and %d more", len(names)-i)
 			break
 		}

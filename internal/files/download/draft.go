@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/files/hashcopy"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
@@ -48,7 +49,7 @@ func (d *Draft) MoveTo(name string) (err error) {
 }
 
 func (d *Draft) resumable() bool {
-	return d.want.Size >= LargeFile && entropy.ValidSHA256(d.want.SHA256)
+	return d.want.Size >= LargeFile && core.ValidSHA256(d.want.SHA256)
 }
 
 // hasPart reports whether an earlier download has left part of the file.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
@@ -55,7 +55,7 @@ func (f *finder) scan() []string {
 func (f *finder) add(base, name string) string {
 	switch dir := path.Join(base, name); {
 	case name == "" || path.IsAbs(name) || strings.Contains(name, "://") || !f.files.Spend(itemSteps+4*len(dir)+len(f.packages)):
-	case dir != "." && !entropy.LocalPath(dir):
+	case dir != "." && !jobs.LocalPath(dir):
 		f.outside = append(f.outside, dir)
 	case !f.files.exists(path.Join(dir, pyprojectFile)) && !f.files.exists(path.Join(dir, "setup.py")):
 		f.archives = append(f.archives, dir)
@@ -79,7 +79,7 @@ func (f *finder) addRequirements(file, cwd string, lines iter.Seq[string]) {
 			return
 		}
 		for _, included := range f.files.included(file, line) {
-			if !slices.Contains(f.visited, included) && len(f.visited) < entropy.MaxSetupFiles {
+			if !slices.Contains(f.visited, included) && len(f.visited) < jobs.MaxSetupFiles {
 				f.addRequirements(included, cwd, requirementLines(f.files.text(included)))
 			}
 		}
@@ -212,7 +212,7 @@ func (r *Recipe) pathDependencies(f *finder) []string {
 	for i := 0; i < len(dirs); i++ {
 		for _, m := range pathDependency().FindAllStringSubmatch(f.files.text(path.Join(dirs[i], pyprojectFile)), -1) {
 			dir := path.Join(dirs[i], m[1])
-			if f.files.Spend(itemSteps+len(dir)+len(dirs)) && entropy.LocalPath(dir) && !slices.Contains(dirs, dir) &&
+			if f.files.Spend(itemSteps+len(dir)+len(dirs)) && jobs.LocalPath(dir) && !slices.Contains(dirs, dir) &&
 				(path.Ext(dir) == ".whl" || f.files.exists(path.Join(dir, pyprojectFile)) || f.files.exists(path.Join(dir, "setup.py"))) {
 				dirs = append(dirs, dir)
 			}

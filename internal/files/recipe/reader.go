@@ -5,7 +5,7 @@ import (
 	"io"
 	"path"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
@@ -16,7 +16,7 @@ type reader struct {
 }
 
 func (r *reader) read(name string) ([]byte, bool) {
-	if r.files == nil || !r.Spend(itemSteps+len(name)) || !entropy.LocalPath(name) {
+	if r.files == nil || !r.Spend(itemSteps+len(name)) || !jobs.LocalPath(name) {
 		return nil, false
 	}
 	raw, ok := r.files.Read(name)

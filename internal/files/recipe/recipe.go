@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/shell"
 )
@@ -142,7 +143,7 @@ var word = lazyregexp.New(`"([^"]*)"|'([^']*)'|([^\s"';&|<>()=]+)`)
 // then cause a rebuild.
 func namedPaths(command string) (paths, patterns []string) {
 	for _, m := range word().FindAllStringSubmatch(command, -1) {
-		if p := path.Clean(m[1] + m[2] + m[3]); entropy.LocalPath(p) {
+		if p := path.Clean(m[1] + m[2] + m[3]); jobs.LocalPath(p) {
 			paths = append(paths, p)
 			if strings.ContainsAny(m[3], "*?[") && strings.Trim(p, "*") != "" {
 				patterns = append(patterns, strings.ReplaceAll(p, "[!", "[^"))
@@ -169,5 +170,5 @@ func (b *Budget) included(file, text string) (paths []string) {
 			paths = b.appendPath(paths, path.Dir(file), m[1])
 		}
 	}
-	return slices.DeleteFunc(paths, func(p string) bool { return !entropy.LocalPath(p) })
+	return slices.DeleteFunc(paths, func(p string) bool { return !jobs.LocalPath(p) })
 }

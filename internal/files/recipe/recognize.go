@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
@@ -184,7 +185,7 @@ func (p *pyproject) hasMember(b *Budget, root, dir string) bool {
 
 // workspaceOf returns the root of the uv workspace that dir is a member of, or else dir.
 func workspaceOf(files *reader, dir string) string {
-	for root := dir; root != "." && entropy.LocalPath(root) && !files.exists(path.Join(dir, lockFile)); {
+	for root := dir; root != "." && jobs.LocalPath(root) && !files.exists(path.Join(dir, lockFile)); {
 		root = path.Dir(root)
 		if p := files.pyproject(root); p.hasMember(&files.Budget, root, dir) {
 			return root

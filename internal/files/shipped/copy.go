@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
@@ -111,7 +112,7 @@ func (c *Copy) State(files []entropy.Artifact, onlyOwn bool) (State, error) {
 			s.Entries = append(s.Entries, *e)
 		}
 	}
-	if len(s.Entries) > entropy.MaxTreeEntries {
+	if len(s.Entries) > jobs.MaxTreeEntries {
 		return s, errors.New("it has too many new links, directories and deletions")
 	}
 	s.sort()
@@ -167,7 +168,7 @@ func (c *Copy) walk(visit func(root *os.Root, name string, info fs.FileInfo) err
 		if name == "." {
 			return err
 		}
-		if !entropy.LocalPath(name) {
+		if !jobs.LocalPath(name) {
 			return nil
 		}
 		if err == nil && d.IsDir() && c.Given[name] == nil && jobfs.IsEnvironment(root, name) {
@@ -198,7 +199,7 @@ func (c *Copy) MakeReadable() (lost []string, _ error) {
 		if err == nil && (d.IsDir() || d.Type().IsRegular()) {
 			err = makeReadable(root, name, d, c.Given[name] == nil)
 		}
-		if errors.Is(err, fs.ErrPermission) || name != "." && !entropy.LocalPath(name) {
+		if errors.Is(err, fs.ErrPermission) || name != "." && !jobs.LocalPath(name) {
 			lost = append(lost, strconv.Quote(name))
 		}
 		return nil

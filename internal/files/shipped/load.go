@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -86,7 +87,7 @@ func CheckpointSender(j *entropy.Job) entropy.WorkerID {
 
 // Unsaved returns the message for an attempt that ended without saving its files.
 func Unsaved(j *entropy.Job, t *entropy.Attempt) string {
-	if slices.ContainsFunc(t.Deliveries, func(d entropy.FileDelivery) bool { return d.Recovered }) {
+	if slices.ContainsFunc(t.Deliveries, func(d jobs.FileDelivery) bool { return d.Recovered }) {
 		return fmt.Sprintf("attempt %d of job %s on worker %s ended without saving its files for later runs", t.Number, Name(j), t.WorkerID)
 	}
 	return fmt.Sprintf("attempt %d of job %s on worker %s ended without saving its files", t.Number, Name(j), t.WorkerID)
@@ -98,7 +99,7 @@ func RanInPlace(j *entropy.Job) bool {
 	if mode := dirid.ModeOf(j.SpecOf(cmp.Or(saved, last))); mode != dirid.Either {
 		return mode == dirid.InPlace && cmp.Or(saved, last) != nil
 	}
-	unstored := func(d entropy.FileDelivery) bool { return d.Pending || d.Problem != "" }
+	unstored := func(d jobs.FileDelivery) bool { return d.Pending || d.Problem != "" }
 	return saved == nil && last != nil && last.Usage != nil && !slices.ContainsFunc(last.Deliveries, unstored) &&
 		(last.Usage.Setup == 0 || last.Usage.Setup < last.Usage.Wall) // otherwise the setup did not finish, and the command never ran
 }
@@ -180,7 +181,7 @@ func (m *Merge) AddAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attem
 			m.notef("the files of job %s were not saved: worker %s was lost, or runs an earlier release", writer, t.Members[rank].WorkerID)
 			continue
 		}
-		s, err := m.stateOf(ctx, j, files, entropy.MemberAssignment(t.AssignmentID, rank))
+		s, err := m.stateOf(ctx, j, files, jobs.MemberAssignment(t.AssignmentID, rank))
 		if err != nil {
 			return fmt.Errorf("job %s: %w", writer, err)
 		}
@@ -312,7 +313,7 @@ func (m *Merge) dependenciesOf(ctx context.Context, j *entropy.Job) (State, erro
 		before = &Merge{Store: m.Store, ReadTree: m.ReadTree, inherited: m.inherited}
 		m.inherited[key] = before
 		for _, d := range Dependencies(&j.Spec) {
-			d.On = entropy.OnEnd
+			d.On = jobs.OnEnd
 			jobs, err := m.available(ctx, d)
 			for i := 0; i < len(jobs) && err == nil; i++ {
 				if err = before.Add(ctx, jobs[i]); j.State.Terminal() && !jobs[i].State.Terminal() {
@@ -336,7 +337,7 @@ func Dependencies(spec *entropy.JobSpec) (from []entropy.Dependency) {
 	if spec.Here != nil {
 		for i, d := range spec.After {
 			if d.Into = slurm.ResultDir(i, false); !d.NeedsSuccess() {
-				d.On = entropy.OnEnd
+				d.On = jobs.OnEnd
 			}
 			from = append(from, d)
 		}
@@ -346,7 +347,7 @@ func Dependencies(spec *entropy.JobSpec) (from []entropy.Dependency) {
 }
 
 // HasPredecessors reports whether an assignment may continue with the files of earlier jobs or attempts.
-func HasPredecessors(a *entropy.Assignment) bool {
+func HasPredecessors(a *jobs.Assignment) bool {
 	if a.Spec.Here != nil {
 		return IsHere(&a.Spec) && (len(a.Spec.After) > 0 || a.Restarts > 0 || a.Spec.RetryOf != "")
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
@@ -13,7 +14,7 @@ import (
 func TestAFailedSetupDidNotRunInPlace(t *testing.T) {
 	for setup, want := range map[entropy.Duration]bool{0: true, 4: true, 5: false} {
 		j := &entropy.Job{Spec: entropy.JobSpec{Here: new(entropy.Here), Project: new(entropy.Tree)},
-			Attempts: []entropy.Attempt{{StartedAt: new(time.Time), End: entropy.EndFailed, Usage: &entropy.Usage{Wall: 5, Setup: setup}}}}
+			Attempts: []entropy.Attempt{{StartedAt: new(time.Time), End: jobs.EndFailed, Usage: &jobs.Usage{Wall: 5, Setup: setup}}}}
 		if RanInPlace(j) != want {
 			t.Errorf("%q: want %t", setup, want)
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -18,7 +19,7 @@ import (
 type Merge struct {
 	Store Store
 	// ReadTree reads the changes of a --here job. If it is nil, they are left out with a note.
-	ReadTree func(*entropy.Job, *entropy.Attempt, *entropy.FileDelivery) (State, error)
+	ReadTree func(*entropy.Job, *entropy.Attempt, *jobs.FileDelivery) (State, error)
 	// Notes describe files that are missing.
 	Notes []string
 	// Members lists the files saved by nodes other than a job's first, under their artifact names.
@@ -83,7 +84,7 @@ func (m *Merge) Result() (s State, losers []Entry) {
 			more = append(more, name)
 		}
 		for _, e := range others {
-			if e.Path = e.AsidePath(); e.Kind == tree.File && m.versions[e.Path] == nil && entropy.LocalPath(e.Path) {
+			if e.Path = e.AsidePath(); e.Kind == tree.File && m.versions[e.Path] == nil && jobs.LocalPath(e.Path) {
 				e.Follows, e.Shipped = nil, nil // that history belongs to the original path
 				losers = append(losers, e)
 			}

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
@@ -106,7 +107,7 @@ func StateName(id entropy.AssignmentID) string { return stateDir + string(id) }
 func IsState(name string) bool { return strings.HasSuffix("/"+path.Dir(name)+"/", "/"+stateDir) }
 
 // Saved reports whether a completion's artifacts include a saved directory [State].
-func Saved(c *entropy.Completion) bool {
+func Saved(c *jobs.Completion) bool {
 	return len(c.Artifacts) > 0 && c.Artifacts[len(c.Artifacts)-1].Name == StateName(c.AssignmentID)
 }
 
@@ -129,7 +130,7 @@ func readState(r io.Reader) (s State, err error) {
 	if !fewValues(text) {
 		return s, entropy.Errorf(entropy.CodeInvalid, "the list of the directory's files exceeds the limit of %d entries or %d values", maxListed, maxValues)
 	}
-	if json.Unmarshal(text, &s) != nil || slices.ContainsFunc(s.Entries, func(e Entry) bool { return !entropy.LocalPath(e.Path) }) {
+	if json.Unmarshal(text, &s) != nil || slices.ContainsFunc(s.Entries, func(e Entry) bool { return !jobs.LocalPath(e.Path) }) {
 		return s, errDamaged()
 	}
 	return s, nil
@@ -141,7 +142,7 @@ func errDamaged() error {
 
 // Limits on the JSON text of a state. Two bytes of it can decode to a whole [Entry].
 const (
-	maxListed = 2 * entropy.MaxTreeEntries // items in the state's own lists
+	maxListed = 2 * jobs.MaxTreeEntries // items in the state's own lists
 	maxValues = 5_000_000
 )
 

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
@@ -149,7 +150,7 @@ func (s *State) Locate(m *tree.Manifest) error {
 }
 
 // ReadTree reads the state that one node of an attempt delivered. The function read passes a blob's content to its callback.
-func ReadTree(j *entropy.Job, t *entropy.Attempt, d *entropy.FileDelivery, read func(sum string, use func(io.Reader) error) error) (s State, _ error) {
+func ReadTree(j *entropy.Job, t *entropy.Attempt, d *jobs.FileDelivery, read func(sum string, use func(io.Reader) error) error) (s State, _ error) {
 	var m *tree.Manifest
 	if err := read(d.Changes.SHA256, func(r io.Reader) (err error) { m, err = tree.Read(r, d.Changes.SHA256); return err }); err != nil {
 		return s, err
@@ -197,13 +198,13 @@ func (m *Merge) addTrees(j *entropy.Job, t *entropy.Attempt) error {
 }
 
 // deliveryOf returns the delivery of one node of an attempt, or the zero value. Recovered files do not count.
-func deliveryOf(t *entropy.Attempt, rank int) entropy.FileDelivery {
+func deliveryOf(t *entropy.Attempt, rank int) jobs.FileDelivery {
 	for _, d := range t.Deliveries {
-		if d.AssignmentID == entropy.MemberAssignment(t.AssignmentID, rank) && !d.Recovered {
+		if d.AssignmentID == jobs.MemberAssignment(t.AssignmentID, rank) && !d.Recovered {
 			return d
 		}
 	}
-	return entropy.FileDelivery{}
+	return jobs.FileDelivery{}
 }
 
 // SinceSaved returns the last attempt that saved a job's directory and all later ones, or every attempt if none did.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/files/cachefile"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
@@ -78,7 +78,7 @@ func (c *hashCache) load() {
 	c.old = make(map[string]string, len(text)/128)
 	for line := range strings.Lines(string(text)) {
 		sum, key, _ := strings.Cut(line, " ")
-		if key, whole := strings.CutSuffix(key, "\n"); whole && entropy.ValidSHA256(sum) {
+		if key, whole := strings.CutSuffix(key, "\n"); whole && core.ValidSHA256(sum) {
 			c.old[key] = sum
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
@@ -42,7 +42,7 @@ func (w *walker) addLayout(local, name string, d fs.DirEntry) {
 
 // addSkeleton adds a directory and its subdirectories.
 func (w *walker) addSkeleton(local, name string, d fs.DirEntry, budget *int) {
-	if !d.IsDir() || ofTool(local) || !entropy.LocalPath(name) || len(w.manifest.Entries) == w.options.maxEntries() {
+	if !d.IsDir() || ofTool(local) || !jobs.LocalPath(name) || len(w.manifest.Entries) == w.options.maxEntries() {
 		return
 	}
 	info, err := d.Info()

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/checkout"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -51,7 +52,7 @@ type Options struct {
 	limit int // overrides the maximum number of entries, for tests
 }
 
-func (o *Options) maxEntries() int { return cmp.Or(o.limit, entropy.MaxTreeEntries) }
+func (o *Options) maxEntries() int { return cmp.Or(o.limit, jobs.MaxTreeEntries) }
 
 // Snapshot is the listing of a local directory, to be hashed and uploaded.
 type Snapshot struct {

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
@@ -82,7 +82,7 @@ func (v *survey) visit(name string, d fs.DirEntry, rs rules, parent *exclusion) 
 	switch r := rs.match(v.prefix+name, x.dir); {
 	case !x.dir && v.known[name], tree.IsPartName(d.Name()): // it is shipped anyway, or never
 		return
-	case r != nil && r.own && !r.negated, rs.stays(v.prefix+name, x.dir || d.Name() == ".git"), !entropy.LocalPath(name), strings.Contains(name, "\r"),
+	case r != nil && r.own && !r.negated, rs.stays(v.prefix+name, x.dir || d.Name() == ".git"), !jobs.LocalPath(name), strings.Contains(name, "\r"),
 		litter().MatchString(name) && (r != nil && !r.negated || !x.dir), x.dir && IsEnvironment(local), v.isOwnOutput(d):
 		v.found = append(v.found, x)
 		return

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
@@ -59,7 +60,7 @@ func Upload(ctx context.Context, service entropy.Service, blobs []Blob, progress
 
 func put(ctx context.Context, service entropy.Service, b *Blob, content io.ReadSeeker, progress func(files, bytes int64)) error {
 	body := &watched{Reader: content, ctx: ctx, progress: progress}
-	resumer, ok := service.(entropy.BlobResumer)
+	resumer, ok := service.(jobs.BlobResumer)
 	if !ok || b.Size < resumable {
 		return service.PutBlob(ctx, b.SHA256, b.Size, body)
 	}

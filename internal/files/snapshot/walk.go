@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
@@ -95,7 +96,7 @@ func (w *walker) visit(at *place, d fs.DirEntry) error {
 		return nil
 	case !utf8.ValidString(name):
 		return NotUTF8(local)
-	case !entropy.LocalPath(name):
+	case !jobs.LocalPath(name):
 		return invalid("cannot upload %q: its path contains a line break or is too long; rename it, or pack it into an archive", local)
 	case len(w.manifest.Entries) == w.options.maxEntries():
 		return entropy.Errorf(entropy.CodeTooLarge,

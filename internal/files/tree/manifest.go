@@ -23,6 +23,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 const header = "entropy-tree 1\n"
@@ -121,9 +123,9 @@ func Parse(b []byte) (*Manifest, error) {
 	switch {
 	case !ok:
 		return nil, entropy.Errorf(entropy.CodeInvalid, "the content is not the manifest of a tree")
-	case len(b) > MaxManifest || lines > 2*entropy.MaxTreeEntries:
+	case len(b) > MaxManifest || lines > 2*jobs.MaxTreeEntries:
 		return nil, entropy.Errorf(entropy.CodeInvalid, "the manifest is too large: a tree has at most %d entries, listed in %d bytes",
-			entropy.MaxTreeEntries, MaxManifest)
+			jobs.MaxTreeEntries, MaxManifest)
 	}
 	p := parser{Manifest: &Manifest{Entries: make([]Entry, 0, lines)}, kinds: make(map[string]byte, lines)}
 	n := 1
@@ -152,7 +154,7 @@ func (p *parser) addLine(line string) error {
 	case 'b':
 		sum, text, _ := strings.Cut(rest, " ")
 		size, err := strconv.ParseInt(text, 10, 64)
-		if err != nil || size < 0 || !entropy.ValidSHA256(sum) {
+		if err != nil || size < 0 || !core.ValidSHA256(sum) {
 			return errSyntax
 		}
 		p.Blobs = append(p.Blobs, Blob{sum, size})
@@ -188,7 +190,7 @@ func (p *parser) parseFile(e *Entry, rest string) error {
 	e.Offset = number(10, 64)
 	e.Mode, e.Path = uint32(mode), rest
 	switch {
-	case bad != nil || mode < 0 || e.Size < 0 || e.Offset < 0 || !entropy.ValidSHA256(e.SHA256):
+	case bad != nil || mode < 0 || e.Size < 0 || e.Offset < 0 || !core.ValidSHA256(e.SHA256):
 		return errSyntax
 	case e.Size == 0 && e.Blob == -1:
 		return nil
@@ -203,14 +205,14 @@ func (p *parser) parseFile(e *Entry, rest string) error {
 func (p *parser) addEntry(e *Entry) error {
 	slash := strings.LastIndexByte(e.Path, '/')
 	switch {
-	case !entropy.LocalPath(e.Path):
+	case !jobs.LocalPath(e.Path):
 		return fmt.Errorf("%.80q is not a path inside the tree", e.Path)
 	case p.kinds[e.Path] != 0:
 		return fmt.Errorf("%.80q is listed twice", e.Path)
 	case slash >= 0 && p.kinds[e.Path[:slash]] != Dir:
 		return fmt.Errorf("the parent of %.80q is not a directory of the tree", e.Path)
-	case len(p.Entries) == entropy.MaxTreeEntries:
-		return fmt.Errorf("a tree has at most %d entries", entropy.MaxTreeEntries)
+	case len(p.Entries) == jobs.MaxTreeEntries:
+		return fmt.Errorf("a tree has at most %d entries", jobs.MaxTreeEntries)
 	}
 	p.kinds[e.Path] = e.Kind
 	p.Entries = append(p.Entries, *e)
@@ -271,11 +273,11 @@ func (m *Manifest) minSize() int {
 
 // checkRoom returns an error if adding the named input gives a manifest too many entries or bytes.
 func checkRoom(name string, entries, size int) error {
-	if entries <= entropy.MaxTreeEntries && size <= MaxManifest {
+	if entries <= jobs.MaxTreeEntries && size <= MaxManifest {
 		return nil
 	}
 	return entropy.Errorf(entropy.CodeInvalid, "with %.80q, the job's inputs exceed the limit of %d entries, listed in %d MiB; pack them into an archive",
-		name, entropy.MaxTreeEntries, MaxManifest>>20)
+		name, jobs.MaxTreeEntries, MaxManifest>>20)
 }
 
 // AddInputs adds input files, each as a separate blob, together with their parent directories. It does not check them:

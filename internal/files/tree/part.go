@@ -3,7 +3,7 @@ package tree
 import (
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 const partPrefix = ".part-"
@@ -14,5 +14,5 @@ func PartName(sum string) string { return partPrefix + sum }
 // IsPartName reports whether a file name is that of an unfinished download, which is never uploaded.
 func IsPartName(name string) bool {
 	sum, ok := strings.CutPrefix(name, partPrefix)
-	return ok && entropy.ValidSHA256(sum)
+	return ok && core.ValidSHA256(sum)
 }

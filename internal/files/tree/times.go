@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // A project's modification times are stored in a separate blob, so that a tree's hash depends on its content alone. The
@@ -40,8 +41,8 @@ func CutTimes(text []byte) (manifest, times []byte) {
 func (m *Manifest) SetTimes(blob []byte, now time.Time) error {
 	var lines [][]byte
 	for line := range bytes.FieldsSeq(bytes.TrimPrefix(blob, []byte(timesHeader))) {
-		if lines = append(lines, line); len(lines) > entropy.MaxTreeEntries {
-			return entropy.Errorf(entropy.CodeInvalid, "invalid tree: it has more than %d modification times", entropy.MaxTreeEntries)
+		if lines = append(lines, line); len(lines) > jobs.MaxTreeEntries {
+			return entropy.Errorf(entropy.CodeInvalid, "invalid tree: it has more than %d modification times", jobs.MaxTreeEntries)
 		}
 	}
 	var timed []*Entry

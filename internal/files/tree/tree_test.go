@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func TestManifestRoundTrip(t *testing.T) {
@@ -42,7 +43,7 @@ func TestParseRefusesUnsafeTrees(t *testing.T) {
 		"huge pack":       "b " + sum + " 99999999\nf 644 5 " + sum + " 0 0 x\n",
 		"blob as a path":  "b ../x 1\n",
 		"truncated":       "d abc",
-		"too many":        strings.Repeat("d a\n", 2*entropy.MaxTreeEntries+1),
+		"too many":        strings.Repeat("d a\n", 2*jobs.MaxTreeEntries+1),
 	} {
 		if _, err := Parse([]byte(header + text)); entropy.ErrorCode(err) != entropy.CodeInvalid {
 			t.Errorf("%s: got %v", name, err)

@@ -1,4 +1,4 @@
-// Package alarms defines the kinds of [entropy.Alarm], adds alarms to a status, and reads them back. Code that reacts
+// Package alarms defines the kinds of [service.Alarm], adds alarms to a status, and reads them back. Code that reacts
 // to an alarm looks at its kind and subject. Only this package looks at its text.
 package alarms
 
@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
@@ -36,10 +38,10 @@ const (
 
 	Failing    = entropy.ChannelFailing // WORKER/TENANT
 	Slow       = entropy.ChannelSlow    // WORKER/TENANT
-	Fast       = entropy.ChannelFast    // WORKER/TENANT
+	Fast       = analysis.ChannelFast   // WORKER/TENANT
 	Braked     = "braked"               // WORKER/TENANT
 	Hanging    = "hanging"              // WORKER/TENANT
-	Stuck      = entropy.ChannelStuck   // JOB; empty for the summary alarm about stuck jobs that are not listed individually
+	Stuck      = analysis.ChannelStuck  // JOB; empty for the summary alarm about stuck jobs that are not listed individually
 	Restricted = "restricted"           // WORKER/TENANT/RESTRICTION
 
 	ScheduleSkipped = "schedule_skipped" // TENANT/SCHEDULE
@@ -95,19 +97,19 @@ func RuntimeHint(kind string) string {
 }
 
 // New returns an alarm without a hint.
-func New(kind, subject, format string, args ...any) entropy.Alarm {
-	return entropy.Alarm{Kind: kind, Subject: subject, Text: fmt.Sprintf(format, args...)}
+func New(kind, subject, format string, args ...any) service.Alarm {
+	return service.Alarm{Kind: kind, Subject: subject, Text: fmt.Sprintf(format, args...)}
 }
 
 // Add adds alarms to both of a status's alarm lists, the typed one and the text one. Nothing else may change those lists.
-func Add(st *entropy.Status, all ...entropy.Alarm) {
+func Add(st *entropy.Status, all ...service.Alarm) {
 	for _, a := range all {
 		st.AlarmDetails, st.Alarms = append(st.AlarmDetails, a), append(st.Alarms, Line(a))
 	}
 }
 
 // Line returns an alarm as it appears in Status.Alarms.
-func Line(a entropy.Alarm) string {
+func Line(a service.Alarm) string {
 	if a.Hint == "" {
 		return a.Text
 	}
@@ -116,7 +118,7 @@ func Line(a entropy.Alarm) string {
 
 // Key returns an identifier that is stable while the alarm lasts. It depends on the alarm's text only if the alarm
 // merely relays text from another source.
-func Key(a entropy.Alarm) string {
+func Key(a service.Alarm) string {
 	if a.Kind == Other || a.Kind == WorkerWarning {
 		return a.Kind + ":" + a.Subject + ":" + TextKey(a)
 	}
@@ -127,17 +129,17 @@ func Key(a entropy.Alarm) string {
 var amounts = lazyregexp.New(`(^|[\s(])\d\S*`)
 
 // TextKey returns the alarm's text without the numbers that vary. Releases without alarm kinds use this as the alarm's key.
-func TextKey(a entropy.Alarm) string { return amounts().ReplaceAllString(Line(a), " ") }
+func TextKey(a service.Alarm) string { return amounts().ReplaceAllString(Line(a), " ") }
 
 // Of returns the alarms of a status. An older control plane sends only the alarms' text. In that case, the few kinds
 // that the CLI reacts to are recognized from the text, and the rest get the kind [Other].
-func Of(st *entropy.Status) []entropy.Alarm {
+func Of(st *entropy.Status) []service.Alarm {
 	if len(st.AlarmDetails) > 0 {
 		return st.AlarmDetails
 	}
-	var all []entropy.Alarm
+	var all []service.Alarm
 	for _, text := range st.Alarms {
-		a := entropy.Alarm{Kind: Other, Text: text}
+		a := service.Alarm{Kind: Other, Text: text}
 		switch m := reasons.PeerAlarm().FindStringSubmatch(text); {
 		case m != nil && !reasons.Restriction().MatchString(text):
 			a.Kind, a.Subject = m[2], m[1]+"/"+m[3]

@@ -5,11 +5,12 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 func TestAddKeepsBothLists(t *testing.T) {
 	var st entropy.Status
-	all := []entropy.Alarm{New(SinkBehind, "bus", "%d behind", 3), {Kind: Bus, Text: "it is down", Hint: "start it"}}
+	all := []service.Alarm{New(SinkBehind, "bus", "%d behind", 3), {Kind: Bus, Text: "it is down", Hint: "start it"}}
 	Add(&st, all...)
 	if !slices.Equal(st.Alarms, []string{"3 behind", "it is down; start it"}) || !slices.Equal(Of(&st), all) {
 		t.Errorf("lines %q, alarms %+v", st.Alarms, Of(&st))
@@ -18,7 +19,7 @@ func TestAddKeepsBothLists(t *testing.T) {
 
 func TestKey(t *testing.T) {
 	for _, c := range []struct {
-		a, b entropy.Alarm
+		a, b service.Alarm
 		same bool
 	}{
 		{New(SinkBehind, "bus", "it is late"), New(SinkBehind, "bus", "it lags"), true},
@@ -44,7 +45,7 @@ func TestAlarmsOfAnOlderControlPlane(t *testing.T) {
 		"the clock jumped by 48h":                                                       {Other},
 	} {
 		got := Of(&entropy.Status{Alarms: []string{text}})
-		if !slices.Equal(got, []entropy.Alarm{{Kind: want[0], Subject: want[1], Text: text}}) {
+		if !slices.Equal(got, []service.Alarm{{Kind: want[0], Subject: want[1], Text: text}}) {
 			t.Errorf("%q: got %+v, want %q", text, got, want)
 		}
 	}

@@ -6,14 +6,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
-// The kinds of problems that a status does not list as alarms. They are concerns in [entropy.Attention].
+// The kinds of problems that a status does not list as alarms. They are concerns in [service.Attention].
 const (
 	Lost    = "lost"                         // a lost worker
-	Never   = string(entropy.ConcernNever)   // jobs that no worker can run
-	Anomaly = string(entropy.ConcernAnomaly) // an alarm of the analyzer about a series or a case
+	Never   = string(service.ConcernNever)   // jobs that no worker can run
+	Anomaly = string(service.ConcernAnomaly) // an alarm of the analyzer about a series or a case
 )
 
 // Audience says who is notified of a problem.

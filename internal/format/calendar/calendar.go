@@ -14,14 +14,15 @@ import (
 	ics "github.com/arran4/golang-ical"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // Calendar is the parsed content of an iCalendar file.
 type Calendar struct {
-	Mutes []entropy.EntropyMute // each with the UID of its event
-	UIDs  []string              // UIDs of all events, including those that mute nothing
-	Notes []string              // messages for the user about assumptions and skipped events
+	Mutes []analysis.EntropyMute // each with the UID of its event
+	UIDs  []string               // UIDs of all events, including those that mute nothing
+	Notes []string               // messages for the user about assumptions and skipped events
 }
 
 // component holds the properties of a VEVENT or another component, by name.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/format/calendar"
 )
 
@@ -23,8 +23,8 @@ func muted(t *testing.T, lines string) (string, error) {
 	}
 	var periods []string
 	for _, m := range c.Mutes {
-		all := []entropy.TimeWindow{{From: m.From, To: m.Until}}
-		if m.Repeat == entropy.MuteRule {
+		all := []analysis.TimeWindow{{From: m.From, To: m.Until}}
+		if m.Repeat == analysis.MuteRule {
 			r, err := calendar.NewRecurrence(&m)
 			if err != nil {
 				t.Fatal(err)
@@ -102,7 +102,7 @@ func TestExtremeRules(t *testing.T) {
 		for _, part := range []string{"INTERVAL=10000", "COUNT=9223372036854775807;INTERVAL=99", "BYDAY=53SU,-53MO", "BYMONTH=1,12;BYDAY=5SU,-5MO",
 			"BYWEEKNO=1,53,-1,-53;WKST=SU", "BYYEARDAY=366,-366", "BYMONTHDAY=31,-31", "BYSETPOS=1,366,-366", "BYMONTH=2;BYMONTHDAY=29;BYDAY=MO"} {
 			from := time.Date(1999, 12, 31, 23, 0, 0, 0, time.UTC)
-			r, err := calendar.NewRecurrence(&entropy.EntropyMute{From: from, Until: from.Add(time.Hour), Rule: "FREQ=" + freq + ";" + part})
+			r, err := calendar.NewRecurrence(&analysis.EntropyMute{From: from, Until: from.Add(time.Hour), Rule: "FREQ=" + freq + ";" + part})
 			if err == nil {
 				r.Between(from.AddDate(29, 0, 0), from.AddDate(30, 0, 0))
 			} else if freq == "YEARLY" {

@@ -10,7 +10,7 @@ import (
 
 	ics "github.com/arran4/golang-ical"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
@@ -38,7 +38,7 @@ func (p *parser) event(e component) error {
 		p.skipped++
 		return nil
 	}
-	first := entropy.TimeWindow{From: start, To: end}
+	first := analysis.TimeWindow{From: start, To: end}
 	excluded, err := p.dates(e["EXDATE"], first, day)
 	extra, extraErr := p.dates(e["RDATE"], first, day)
 	if err = errors.Join(err, extraErr); err != nil {
@@ -48,11 +48,11 @@ func (p *parser) event(e component) error {
 	for _, w := range excluded {
 		except = append(except, stamp(w.From))
 	}
-	m := entropy.EntropyMute{Reason: shorten(strings.Join(strings.Fields(e.value("SUMMARY")), " ")), Event: uid(e), Zone: start.Location().String()}
+	m := analysis.EntropyMute{Reason: shorten(strings.Join(strings.Fields(e.value("SUMMARY")), " ")), Event: uid(e), Zone: start.Location().String()}
 	rules := slices.DeleteFunc(e["RRULE"], func(r *ics.BaseProperty) bool { return strings.TrimSpace(r.Value) == "" })
 	for _, rule := range rules {
 		r := m
-		r.From, r.Until, r.Repeat, r.Rule, r.Except = start, end, entropy.MuteRule, rule.Value, strings.Join(except, " ")
+		r.From, r.Until, r.Repeat, r.Rule, r.Except = start, end, analysis.MuteRule, rule.Value, strings.Join(except, " ")
 		if _, err := NewRecurrence(&r); err != nil {
 			return err
 		}
@@ -63,7 +63,7 @@ func (p *parser) event(e component) error {
 	if len(rules) == 0 {
 		extra = slices.Insert(extra, 0, first)
 	}
-	for _, w := range slices.DeleteFunc(extra, func(w entropy.TimeWindow) bool { return slices.Contains(except, stamp(w.From)) }) {
+	for _, w := range slices.DeleteFunc(extra, func(w analysis.TimeWindow) bool { return slices.Contains(except, stamp(w.From)) }) {
 		m.From, m.Until = w.From, w.To
 		if err := p.add(&m); err != nil {
 			return err
@@ -86,7 +86,7 @@ func supported(e component) error {
 	return nil
 }
 
-func (p *parser) add(m *entropy.EntropyMute) error {
+func (p *parser) add(m *analysis.EntropyMute) error {
 	m.From, m.Until = m.From.UTC(), m.Until.UTC()
 	p.Mutes = append(p.Mutes, *m)
 	return m.Validate()
@@ -108,7 +108,7 @@ func (p *parser) ending(e component, start time.Time, day bool) (end time.Time, 
 
 // dates returns the time windows listed by EXDATE or RDATE properties. The event's first occurrence supplies the
 // default zone, time of day and length.
-func (p *parser) dates(properties []*ics.BaseProperty, first entropy.TimeWindow, wholeDays bool) (all []entropy.TimeWindow, err error) {
+func (p *parser) dates(properties []*ics.BaseProperty, first analysis.TimeWindow, wholeDays bool) (all []analysis.TimeWindow, err error) {
 	zone := first.From.Location()
 	length := wall(first.To.In(zone), time.UTC).Sub(wall(first.From, time.UTC))
 	for _, property := range properties {
@@ -129,7 +129,7 @@ func (p *parser) dates(properties []*ics.BaseProperty, first entropy.TimeWindow,
 			if err != nil {
 				return nil, err
 			}
-			all = append(all, entropy.TimeWindow{From: at, To: end})
+			all = append(all, analysis.TimeWindow{From: at, To: end})
 		}
 	}
 	return all, nil

@@ -9,7 +9,7 @@ import (
 
 	"github.com/teambition/rrule-go"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 const (
@@ -36,8 +36,8 @@ type Recurrence struct {
 	starts []int64    // Unix times, ascending
 }
 
-// NewRecurrence returns the recurrence of a mute whose Repeat is [entropy.MuteRule].
-func NewRecurrence(m *entropy.EntropyMute) (*Recurrence, error) {
+// NewRecurrence returns the recurrence of a mute whose Repeat is [analysis.MuteRule].
+func NewRecurrence(m *analysis.EntropyMute) (*Recurrence, error) {
 	zone, err := loadZone(m.Zone)
 	if err != nil {
 		return nil, fmt.Errorf("unknown time zone %.60q", m.Zone)
@@ -127,7 +127,7 @@ func wall(t time.Time, zone *time.Location) time.Time {
 }
 
 // Between returns the occurrences that overlap a period.
-func (r *Recurrence) Between(from, to time.Time) (all []entropy.TimeWindow) {
+func (r *Recurrence) Between(from, to time.Time) (all []analysis.TimeWindow) {
 	for r.next != nil && r.starts[len(r.starts)-1] < to.Unix() {
 		if at, ok := r.next(); !ok || len(r.starts) == mostOccurrences {
 			r.next = nil
@@ -139,7 +139,7 @@ func (r *Recurrence) Between(from, to time.Time) (all []entropy.TimeWindow) {
 	for ; i < len(r.starts) && r.starts[i] < to.Unix(); i++ {
 		start := time.Unix(r.starts[i], 0).In(r.zone)
 		if end := wall(wall(start, time.UTC).Add(r.length), r.zone); end.After(from) && !r.except[r.starts[i]] {
-			all = append(all, entropy.TimeWindow{From: start, To: end})
+			all = append(all, analysis.TimeWindow{From: start, To: end})
 		}
 	}
 	return all

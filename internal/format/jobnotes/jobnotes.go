@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/installed"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
@@ -44,7 +45,7 @@ func reran(j *entropy.Job) bool {
 		}
 	}
 	saved := func(t entropy.Attempt) bool {
-		return t.Usage != nil || slices.ContainsFunc(t.Deliveries, func(d entropy.FileDelivery) bool { return !d.Recovered })
+		return t.Usage != nil || slices.ContainsFunc(t.Deliveries, func(d jobs.FileDelivery) bool { return !d.Recovered })
 	}
 	if n := len(j.Attempts); n > 1 && j.Spec.Here != nil && j.Spec.Here.Copy && !slices.ContainsFunc(j.Attempts[:n-1], saved) {
 		return false // the files of a lost copy are not passed on

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/turnlog"
 )
 
@@ -18,8 +19,8 @@ const (
 
 // New returns the key of an entry. The time of its commit tells it from the keys of a pruned job with the same ID, and
 // puts new rows on one page.
-func New(sender entropy.JobID, entry turnlog.EffectID, committed time.Time) entropy.OperationRecord {
-	return entropy.OperationRecord{Principal: Principal, Digest: "-", ID: fmt.Sprintf("%d %d %d %s", committed.UnixMilli(), entry.Version, entry.Index, sender)}
+func New(sender entropy.JobID, entry turnlog.EffectID, committed time.Time) core.OperationRecord {
+	return core.OperationRecord{Principal: Principal, Digest: "-", ID: fmt.Sprintf("%d %d %d %s", committed.UnixMilli(), entry.Version, entry.Index, sender)}
 }
 
 // Parse returns the sender and the entry from the ID of a key.
@@ -37,14 +38,14 @@ type Receipt struct {
 }
 
 // WithReceipt returns the record that stores a receipt under a key.
-func WithReceipt(key entropy.OperationRecord, r Receipt) *entropy.OperationRecord {
-	key.Entity = entropy.Entity(entropy.KindJob, string(r.Job))
+func WithReceipt(key core.OperationRecord, r Receipt) *core.OperationRecord {
+	key.Entity = core.Entity(entropy.KindJob, string(r.Job))
 	key.Digest = fmt.Sprintf("%s %d %d %d", key.Digest, r.Created, r.Number, r.Version)
 	return &key
 }
 
 // ParseReceipt returns the original digest and the receipt from a result of [WithReceipt].
-func ParseReceipt(key *entropy.OperationRecord) (digest string, r Receipt, err error) {
+func ParseReceipt(key *core.OperationRecord) (digest string, r Receipt, err error) {
 	_, id := entropy.SplitEntity(key.Entity)
 	r.Job = entropy.JobID(id)
 	_, err = fmt.Sscan(key.Digest, &digest, &r.Created, &r.Number, &r.Version)

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // This file hides the messages and replies of named actors that pass through the command send_actor.
@@ -56,7 +58,7 @@ func replies(text json.RawMessage) json.RawMessage {
 }
 
 // ActionReplies returns a copy of an action whose results hold no reply of an actor.
-func ActionReplies(a *entropy.Action) *entropy.Action {
+func ActionReplies(a *actions.Action) *actions.Action {
 	c := *a
 	c.Result, c.Attempts = replies(a.Result), slices.Clone(a.Attempts)
 	for i := range c.Attempts {
@@ -70,7 +72,7 @@ func ActionReplies(a *entropy.Action) *entropy.Action {
 // Finding returns the attrs of an event that is not from the journal, as any reader may see them. Only a rule's
 // suggestion is redacted, because it holds the arguments of an action.
 func Finding(e *entropy.Event) json.RawMessage {
-	if e.Type != entropy.SuggestedType {
+	if e.Type != analysis.SuggestedType {
 		return e.Attrs
 	}
 	attrs, _ := Requests(e.Attrs)
@@ -79,9 +81,9 @@ func Finding(e *entropy.Event) json.RawMessage {
 
 // Suggestion returns a suggestion with its arguments redacted as by [Requests].
 func Suggestion(s entropy.Suggestion) entropy.Suggestion {
-	request, err := json.Marshal(entropy.ActionSpec{Command: s.Command, Args: s.Args})
+	request, err := json.Marshal(actions.ActionSpec{Command: s.Command, Args: s.Args})
 	if masked, found := Requests(request); found || err != nil {
-		var spec entropy.ActionSpec
+		var spec actions.ActionSpec
 		_ = json.Unmarshal(masked, &spec) // on error, no arguments are shown
 		s.Args = spec.Args
 	}

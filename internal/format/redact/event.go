@@ -7,7 +7,12 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
@@ -33,20 +38,20 @@ var exports = map[string]exportRule{
 	entropy.KindJob: {drop: []string{"spec_hash", "mail.body", "mail.key", "mail.key_sum", "mail.turn",
 		"actor.claims", "actor.checksum", "delivery.changes.tree"},
 		mask: []string{"spec.env"}},
-	entropy.KindArray:    {drop: []string{"spec_hash"}, mask: []string{"spec.env"}},
-	entropy.KindSchedule: {mask: []string{"spec.job.env"}, requests: true},
-	entropy.KindWorker:   {drop: []string{"registration.key_hash", "registration.nonce"}},
-	entropy.KindToken: {keep: []string{"id", "role", "note", "created_at", "created_by", "expires_at",
+	jobs.KindArray:         {drop: []string{"spec_hash"}, mask: []string{"spec.env"}},
+	schedules.KindSchedule: {mask: []string{"spec.job.env"}, requests: true},
+	core.KindWorker:        {drop: []string{"registration.key_hash", "registration.nonce"}},
+	core.KindToken: {keep: []string{"id", "role", "note", "created_at", "created_by", "expires_at",
 		"max_uses", "worker", "reason", "principal", "name", "commands", "old_until", "level", "tenant"}},
-	entropy.KindEnrollment: {keep: []string{"id", "version", "token", "hostname", "joined_at"}},
-	entropy.KindPolicy:     {},
-	entropy.KindExecutor:   {},
-	entropy.KindAction:     {requests: true},
-	entropy.KindDeadLetter: {},
-	entropy.KindSecret:     {keep: []string{"tenant", "name", "principal"}},
-	entropy.KindKeyring:    {keep: []string{"keyring", "principal", "behind"}},
-	entropy.KindAuthority:  {},
-	entropy.KindFailover:   {},
+	auth.KindEnrollment:    {keep: []string{"id", "version", "token", "hostname", "joined_at"}},
+	service.KindPolicy:     {},
+	actions.KindExecutor:   {},
+	actions.KindAction:     {requests: true},
+	actions.KindDeadLetter: {},
+	auth.KindSecret:        {keep: []string{"tenant", "name", "principal"}},
+	auth.KindKeyring:       {keep: []string{"keyring", "principal", "behind"}},
+	auth.KindAuthority:     {},
+	service.KindFailover:   {},
 	jobs.KindActorKind:     {mask: []string{"spec.env"}},
 	jobs.KindAccount:       {},
 }
@@ -60,7 +65,7 @@ func Known(kind string) bool {
 // Attrs returns a journal event's attrs, redacted so that any reader of the event may see them.
 func Attrs(e *entropy.Event) json.RawMessage {
 	attrs := AttrsForRequester(e)
-	if kind, _ := entropy.SplitEntity(e.EntityID); kind == entropy.KindAction {
+	if kind, _ := entropy.SplitEntity(e.EntityID); kind == actions.KindAction {
 		return replies(attrs)
 	}
 	return attrs
@@ -72,7 +77,7 @@ func AttrsForRequester(e *entropy.Event) json.RawMessage {
 		return nil
 	}
 	kind, _ := entropy.SplitEntity(e.EntityID)
-	if kind == entropy.KindJob && (e.Type == entropy.JobAssigned || e.Type == entropy.JobStarted) { // these describe only a lease
+	if kind == entropy.KindJob && (e.Type == entropy.JobAssigned || e.Type == jobs.JobStarted) { // these describe only a lease
 		return e.Attrs
 	}
 	rule, ok := exports[kind]
@@ -100,7 +105,7 @@ func AttrsForRequester(e *entropy.Event) json.RawMessage {
 			attrs = Drop(masked, "digest") // the digest could confirm a guess at the hidden values
 		}
 	}
-	if kind == entropy.KindDeadLetter {
+	if kind == actions.KindDeadLetter {
 		attrs = edit(attrs, "letter.raw", encodedMessage)
 	}
 	return attrs
@@ -130,7 +135,7 @@ func (r *exportRule) touches(attrs json.RawMessage) bool {
 
 // Reader is a caller of the API who reads events.
 type Reader struct {
-	entropy.Principal
+	core.Principal
 	// Wrote reports whether the caller set the environment variables in an event.
 	Wrote func(*entropy.Event) bool
 }
@@ -138,8 +143,8 @@ type Reader struct {
 // SeesAll reports whether a caller may see unredacted values that others set. Among users, only admins may. Callers
 // that are not users always may: they either hold an admin token, or can access only their own records (for a job, also
 // those of its descendants).
-func SeesAll(who entropy.Principal) bool {
-	return who.Role != entropy.RolePerson || who.Level == entropy.RoleAdmin
+func SeesAll(who core.Principal) bool {
+	return who.Role != core.RolePerson || who.Level == core.RoleAdmin
 }
 
 // Event returns a journal event as the reader may see it, and false if it is withheld entirely.
@@ -149,9 +154,9 @@ func (r Reader) Event(e entropy.Event) (entropy.Event, bool) {
 		return e, true
 	}
 	switch kind, id := entropy.SplitEntity(e.EntityID); kind {
-	case entropy.KindToken, entropy.KindEnrollment, entropy.KindKeyring, entropy.KindAuthority:
+	case core.KindToken, auth.KindEnrollment, auth.KindKeyring, auth.KindAuthority:
 		return entropy.Event{}, false
-	case entropy.KindSecret:
+	case auth.KindSecret:
 		if !strings.HasPrefix(id, r.Tenant+"/") {
 			return entropy.Event{}, false
 		}

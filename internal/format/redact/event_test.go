@@ -13,24 +13,29 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // attrsOf lists the unredacted attrs types of each entity kind.
 var attrsOf = map[string][]any{
-	entropy.KindJob:        {entropy.JobAttrs{}},
-	entropy.KindArray:      {entropy.Array{}},
-	jobs.KindActorKind:     {jobs.ActorKind{}},
-	entropy.KindWorker:     {entropy.WorkerAttrs{}},
-	entropy.KindToken:      {entropy.Token{}, entropy.TokenUse{}},
-	entropy.KindEnrollment: {entropy.Enrollment{}},
-	entropy.KindSchedule: {struct { // what schedule events carry
+	entropy.KindJob:     {entropy.JobAttrs{}},
+	jobs.KindArray:      {jobs.Array{}},
+	jobs.KindActorKind:  {jobs.ActorKind{}},
+	core.KindWorker:     {jobs.WorkerAttrs{}},
+	core.KindToken:      {auth.Token{}, auth.TokenUse{}},
+	auth.KindEnrollment: {auth.Enrollment{}},
+	schedules.KindSchedule: {struct { // what schedule events carry
 		Spec *entropy.ScheduleSpec `json:"spec"`
 	}{}},
-	entropy.KindPolicy: {struct {
+	service.KindPolicy: {struct {
 		Policy *entropy.Policy `json:"policy"`
 	}{}},
-	entropy.KindAction: {entropy.ActionSpec{}, entropy.ActionReport{}},
+	actions.KindAction: {actions.ActionSpec{}, actions.ActionReport{}},
 }
 
 // suspicious matches field names that suggest a secret, or a value derived from one.
@@ -118,7 +123,7 @@ func TestNoSecretIsPublished(t *testing.T) {
 			fill(v, false, 0)
 			attrs, err := json.Marshal(v.Addr().Interface())
 			must(t, err)
-			e := entropy.Event{EntityID: entropy.Entity(kind, "x"), Attrs: attrs}
+			e := entropy.Event{EntityID: core.Entity(kind, "x"), Attrs: attrs}
 			out := string(Attrs(&e))
 			if strings.Contains(out, canary) {
 				t.Errorf("%s %T is published as %s", kind, typ, out)
@@ -206,7 +211,7 @@ func TestRequestsHideVariablesInEverySpelling(t *testing.T) {
 		must(t, err)
 		var shown struct{ Letter entropy.DeadLetter }
 		must(t, json.Unmarshal(Attrs(&entropy.Event{EntityID: "deadletter:d", Attrs: []byte(`{"letter":` + string(letter) + `}`)}), &shown))
-		action, err := json.Marshal(Action(&entropy.Action{Request: []byte(envelope), Digest: "CANARY", Spec: entropy.ActionSpec{Args: []byte(request)}}))
+		action, err := json.Marshal(Action(&actions.Action{Request: []byte(envelope), Digest: "CANARY", Spec: actions.ActionSpec{Args: []byte(request)}}))
 		must(t, err)
 		for _, out := range [][]byte{
 			Attrs(&entropy.Event{EntityID: "action:a", Attrs: []byte(`{"digest":"CANARY","request":` + envelope + `}`)}),

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/internal/format/sendactor"
 )
 
@@ -120,13 +120,13 @@ func encodedMessage(encoded json.RawMessage) json.RawMessage {
 
 // Action returns a copy of an action without the variables of the jobs that it submits and the bodies of the messages that
 // it sends, or the action itself if it has none. See also [ActionReplies].
-func Action(a *entropy.Action) *entropy.Action {
+func Action(a *actions.Action) *actions.Action {
 	request, found := Requests(a.Request)
 	if !found {
 		return a
 	}
 	var envelope struct {
-		Attrs entropy.ActionSpec `json:"attrs"`
+		Attrs actions.ActionSpec `json:"attrs"`
 	}
 	c := *a
 	c.Request, c.Digest, c.Spec.Args, c.Spec.OnFailure = request, "", nil, nil

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // JobAttrs holds the attributes that the analyzer reads from a job event.
@@ -14,7 +15,7 @@ type JobAttrs struct {
 	AssignmentID string         `json:"assignment_id"`
 	WorkerID     string         `json:"worker_id"`
 	Reason       entropy.Reason `json:"reason"`
-	Cause        entropy.Cause  `json:"cause"`
+	Cause        jobs.Cause     `json:"cause"`
 	Grant        *struct{}      `json:"grant"`
 }
 

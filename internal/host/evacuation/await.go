@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -26,11 +27,11 @@ const (
 )
 
 // Poll returns the worker's report, or nil if it has none for this evacuation yet.
-type Poll func(context.Context) (*entropy.Evacuation, error)
+type Poll func(context.Context) (*jobs.Evacuation, error)
 
 // Await polls until the evacuation is done or times out. It returns the last report, if any. The error is nil only if
 // every job has left the worker and all its saved data has been delivered.
-func Await(ctx context.Context, within time.Duration, poll Poll) (last *entropy.Evacuation, err error) {
+func Await(ctx context.Context, within time.Duration, poll Poll) (last *jobs.Evacuation, err error) {
 	deadline := time.Now().Add(within + reportSlack)
 	for time.Now().Before(deadline.Add(agentTimeout)) {
 		report, err := poll(ctx)
@@ -53,7 +54,7 @@ func Await(ctx context.Context, within time.Duration, poll Poll) (last *entropy.
 	return last, entropy.Errorf(entropy.CodeUnknown, "the worker has not confirmed the evacuation").WithHint("check that it is running and connected")
 }
 
-func verdict(report *entropy.Evacuation) error {
+func verdict(report *jobs.Evacuation) error {
 	var problems []string
 	for _, j := range report.Jobs {
 		if !j.State.Safe() {
@@ -72,7 +73,7 @@ func verdict(report *entropy.Evacuation) error {
 }
 
 // Words formats a state for display.
-func Words(s entropy.EvacuatedState) string { return strings.ReplaceAll(string(s), "_", " ") }
+func Words(s jobs.EvacuatedState) string { return strings.ReplaceAll(string(s), "_", " ") }
 
 // evacuates matches the releases since 0.3.0. Their workers miss a request only if the replies to their heartbeats are lost.
 var evacuates = lazyregexp.New(`^v?(0\.([3-9]|\d\d+)|[1-9]\d*)\.`)
@@ -81,7 +82,7 @@ var evacuates = lazyregexp.New(`^v?(0\.([3-9]|\d\d+)|[1-9]\d*)\.`)
 // that request, and lookUp returns the worker's current state.
 func Ordered(first *entropy.WorkerInfo, lookUp func(context.Context) (entropy.WorkerInfo, error)) Poll {
 	seq, incarnation := first.HeartbeatSeq, first.Incarnation
-	return func(ctx context.Context) (*entropy.Evacuation, error) {
+	return func(ctx context.Context) (*jobs.Evacuation, error) {
 		w, err := lookUp(ctx)
 		if err != nil {
 			return nil, err
@@ -94,9 +95,9 @@ func Ordered(first *entropy.WorkerInfo, lookUp func(context.Context) (entropy.Wo
 			return nil, entropy.Errorf(entropy.CodeConflict, "worker %s was resumed before its evacuation had finished", w.ID)
 		case report != nil && report.Order != nil && report.Order.Equal(*w.EvacuateBy):
 			return report, nil
-		case w.State == entropy.WorkerLeft:
-			return &entropy.Evacuation{Done: true}, nil // the worker had no jobs when it left
-		case w.State == entropy.WorkerLost:
+		case w.State == jobs.WorkerLeft:
+			return &jobs.Evacuation{Done: true}, nil // the worker had no jobs when it left
+		case w.State == jobs.WorkerLost:
 			return nil, entropy.Errorf(entropy.CodeUnavailable, "worker %s is lost; it will be evacuated when it reconnects", w.ID)
 		case report == nil && w.HeartbeatSeq >= seq+ignoredAfter && !evacuates().MatchString(w.AgentVersion):
 			return nil, entropy.Errorf(entropy.CodeConflict, "worker %s is only drained: its release (%s) cannot evacuate", w.ID, w.AgentVersion).

@@ -8,29 +8,30 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func TestAwaitOrdered(t *testing.T) {
 	by := time.Unix(1000, 0)
-	report := func(done bool, state entropy.EvacuatedState) *entropy.Evacuation {
-		return &entropy.Evacuation{Order: &by, Done: done, Jobs: []entropy.EvacuatedJob{{JobID: "j", State: state}}}
+	report := func(done bool, state jobs.EvacuatedState) *jobs.Evacuation {
+		return &jobs.Evacuation{Order: &by, Done: done, Jobs: []jobs.EvacuatedJob{{JobID: "j", State: state}}}
 	}
 	for want, change := range map[string]func(*entropy.WorkerInfo){
-		"":                      func(w *entropy.WorkerInfo) { w.Evacuation = report(true, entropy.EvacuatedHandedBack) },
-		"job j is on disk":      func(w *entropy.WorkerInfo) { w.Evacuation = report(false, entropy.EvacuatedOnDisk) },
-		"job j is unsaved":      func(w *entropy.WorkerInfo) { w.Evacuation = report(true, entropy.EvacuatedUnsaved) },
+		"":                      func(w *entropy.WorkerInfo) { w.Evacuation = report(true, jobs.EvacuatedHandedBack) },
+		"job j is on disk":      func(w *entropy.WorkerInfo) { w.Evacuation = report(false, jobs.EvacuatedOnDisk) },
+		"job j is unsaved":      func(w *entropy.WorkerInfo) { w.Evacuation = report(true, jobs.EvacuatedUnsaved) },
 		"has not confirmed the": func(w *entropy.WorkerInfo) { w.AgentVersion, w.HeartbeatSeq = "0.6.0", w.HeartbeatSeq+1 },
 		"is only drained":       func(w *entropy.WorkerInfo) { w.HeartbeatSeq++ },
-		"is lost":               func(w *entropy.WorkerInfo) { w.State = entropy.WorkerLost },
+		"is lost":               func(w *entropy.WorkerInfo) { w.State = jobs.WorkerLost },
 		"was resumed":           func(w *entropy.WorkerInfo) { w.EvacuateBy = nil },
-		"has not confirmed":     func(w *entropy.WorkerInfo) { w.Evacuation = &entropy.Evacuation{Order: &time.Time{}, Done: true} },
+		"has not confirmed":     func(w *entropy.WorkerInfo) { w.Evacuation = &jobs.Evacuation{Order: &time.Time{}, Done: true} },
 		"restarted": func(w *entropy.WorkerInfo) {
-			w.Evacuation = report(false, entropy.EvacuatedRunning)
+			w.Evacuation = report(false, jobs.EvacuatedRunning)
 			w.Evacuation.ID = entropy.NewID()
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			w := entropy.WorkerInfo{Worker: entropy.Worker{State: entropy.WorkerAlive, EvacuateBy: &by}}
+			w := entropy.WorkerInfo{Worker: jobs.Worker{State: jobs.WorkerAlive, EvacuateBy: &by}}
 			_, err := Await(t.Context(), time.Second, Ordered(&w, func(context.Context) (entropy.WorkerInfo, error) {
 				change(&w)
 				return w, nil

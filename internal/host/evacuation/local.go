@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
@@ -37,7 +38,7 @@ type Request struct {
 
 // Report is the worker's answer to local requests.
 type Report struct {
-	entropy.Evacuation
+	jobs.Evacuation
 	Requests []string `json:"requests"` // IDs of the requests that the worker has read
 }
 
@@ -82,7 +83,7 @@ func (d Dir) Publish(r Report) error { return d.write("report", r) }
 // Poll returns a [Poll] that reads the worker's report on the request just made with the given ID.
 func (d Dir) Poll(t Trigger, id string) Poll {
 	limit := time.Now().Add(agentTimeout)
-	return func(context.Context) (*entropy.Evacuation, error) {
+	return func(context.Context) (*jobs.Evacuation, error) {
 		var report Report
 		if _, err := d.read("report", &report); err != nil {
 			return nil, err

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/pages"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -224,8 +225,8 @@ func recordedOrder(ctx context.Context, c *entropy.Client, parents map[entropy.J
 			switch counts[raw.Type]++; raw.Type {
 			case entropy.JobSucceeded:
 				history[parents[id]] = append(history[parents[id]], string(id))
-			case entropy.JobMessageReceived:
-				e, _ := entropy.DecodeJobEvent(raw)
+			case jobs.JobMessageReceived:
+				e, _ := jobs.DecodeJobEvent(raw)
 				history[id] = append(history[id], cmp.Or(strings.Trim(string(e.Attrs.Mail.Body), `"`), "timer"))
 			}
 		}

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -107,7 +107,7 @@ var partner = map[string]string{"a": "b", "b": "a"}
 func (p *pairLab) noticed(victim string) {
 	p.Helper()
 	if victim == "w1" {
-		p.failover("status to blame the witness", func(f *entropy.FailoverStatus) bool { return f.Reason == "witness" })
+		p.failover("status to blame the witness", func(f *core.FailoverStatus) bool { return f.Reason == "witness" })
 	} else {
 		p.awaitRole(partner[victim], "alone")
 	}

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -168,7 +168,7 @@ func witnessFails(t *testing.T) {
 	p.kill("w1")
 	p.end(syscall.SIGTERM, "b")
 	p.up("b", "w2")
-	p.failover("the new witness", func(f *entropy.FailoverStatus) bool { return f.Ready && f.Witness == "w2" })
+	p.failover("the new witness", func(f *core.FailoverStatus) bool { return f.Ready && f.Witness == "w2" })
 	primary, _ := p.paired()
 	p.kill(primary)
 	p.note("after")

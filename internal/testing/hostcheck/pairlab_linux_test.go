@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -127,7 +128,7 @@ func (p *pairLab) awaitRole(host, role string) {
 }
 
 // failover waits until the reported failover status satisfies the given predicate.
-func (p *pairLab) failover(what string, is func(*entropy.FailoverStatus) bool) {
+func (p *pairLab) failover(what string, is func(*core.FailoverStatus) bool) {
 	p.Helper()
 	var out []byte
 	await.UntilWithin(p, 90*time.Second, func() string { return fmt.Sprintf("%s: %s", what, out) }, func() bool {
@@ -141,7 +142,7 @@ func (p *pairLab) failover(what string, is func(*entropy.FailoverStatus) bool) {
 // paired waits until a failover would work, and returns the hosts of the primary and the standby.
 func (p *pairLab) paired() (primary, standby string) {
 	p.Helper()
-	p.failover("a pair that is ready", func(f *entropy.FailoverStatus) bool {
+	p.failover("a pair that is ready", func(f *core.FailoverStatus) bool {
 		if primary, standby = "a", "b"; strings.HasPrefix(f.Standby, addresses["a"]) {
 			primary, standby = "b", "a"
 		}
@@ -191,7 +192,7 @@ func (p *pairLab) freezePrimary() (primary, standby string) {
 // missing waits until "entropy status" and "entropy doctor" report the host as the reason why a failover would not work.
 func (p *pairLab) missing(host string) {
 	p.Helper()
-	p.failover("status to name "+host, func(f *entropy.FailoverStatus) bool { return !f.Ready && strings.Contains(f.Problem, host) })
+	p.failover("status to name "+host, func(f *core.FailoverStatus) bool { return !f.Ready && strings.Contains(f.Problem, host) })
 	p.until("entropy doctor | grep 'not ready.*%s'", host)
 }
 

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/program"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -28,8 +29,8 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse/chdbtest"
 )
 
-// service is an external service behind a gate, a TCP proxy that injects faults.
-type service struct {
+// backend is an external service behind a gate, a TCP proxy that injects faults.
+type backend struct {
 	named    string // the service's name in the status output
 	gate     *gate
 	fill     func(full bool)
@@ -46,13 +47,13 @@ func TestServiceFaults(t *testing.T) {
 	faults := []struct {
 		name  string
 		named bool
-		set   func(s *service, on bool)
+		set   func(s *backend, on bool)
 	}{
-		{"absent", true, func(s *service, on bool) { s.gate.setAbsent(on) }},
-		{"frozen", true, func(s *service, on bool) { s.gate.setFrozen(on) }},
-		{"slow", false, func(s *service, on bool) { s.gate.slow.Store(on) }},
-		{"full", true, func(s *service, on bool) { s.fill(on) }},
-		{"rolled back", false, func(s *service, on bool) {
+		{"absent", true, func(s *backend, on bool) { s.gate.setAbsent(on) }},
+		{"frozen", true, func(s *backend, on bool) { s.gate.setFrozen(on) }},
+		{"slow", false, func(s *backend, on bool) { s.gate.slow.Store(on) }},
+		{"full", true, func(s *backend, on bool) { s.fill(on) }},
+		{"rolled back", false, func(s *backend, on bool) {
 			if on {
 				s.rollBack()
 			}
@@ -64,7 +65,7 @@ func TestServiceFaults(t *testing.T) {
 			t.Run(fault.name, func(t *testing.T) {
 				l := openLab(t)
 				nats, ledger, s3 := l.nats(bin), l.clickHouse(), l.s3(bin)
-				services := []*service{nats, ledger, s3}
+				services := []*backend{nats, ledger, s3}
 				if fault.named { // break S3 first: it is used at startup, and then only once a minute
 					fault.set(s3, true)
 				}
@@ -105,7 +106,7 @@ func (l *lab) status() (s entropy.Status) {
 	return s
 }
 
-func (l *lab) awaitAlarms(services []*service) {
+func (l *lab) awaitAlarms(services []*backend) {
 	began, alarms := time.Now(), ""
 	for _, s := range services {
 		await.UntilWithin(l, time.Minute, func() string { return s.named + " among the alarms: " + alarms }, func() bool {
@@ -116,7 +117,7 @@ func (l *lab) awaitAlarms(services []*service) {
 	l.Logf("after %s:\n%s", time.Since(began).Round(time.Second), alarms)
 }
 
-func (l *lab) awaitCatchUp(jobs int, services ...*service) {
+func (l *lab) awaitCatchUp(jobs int, services ...*backend) {
 	var status entropy.Status
 	for _, s := range services {
 		await.UntilWithin(l, 2*time.Minute, func() string { return fmt.Sprintf("%s to catch up: %q %+v", s.named, status.Alarms, status.Relays) }, func() bool {
@@ -150,7 +151,7 @@ func (l *lab) server(g *gate, name string, command func(address string) string) 
 	return pid
 }
 
-func (l *lab) nats(bin string) *service {
+func (l *lab) nats(bin string) *backend {
 	g, store := newGate(l.T), 0
 	configure := func(limit string) {
 		must(l.T, os.WriteFile(l.Dir+"/nats.conf", fmt.Appendf(nil, `jetstream: {store_dir: "%s/nats%d", max_file_store: 64GB}
@@ -163,7 +164,7 @@ func (l *lab) nats(bin string) *service {
 		})
 	}
 	pid := start()
-	return &service{named: "the bus", gate: g,
+	return &backend{named: "the bus", gate: g,
 		fill: func(full bool) {
 			configure(map[bool]string{true: "1KB", false: "16GB"}[full])
 			reloads := strings.Count(l.Read("nats.log"), "Reloaded server")
@@ -176,18 +177,18 @@ func (l *lab) nats(bin string) *service {
 			pid = start()
 		},
 		caughtUp: func(s *entropy.Status, _ int) bool {
-			return slices.ContainsFunc(s.Bus.Streams, func(t entropy.StreamStatus) bool { return t.Name == "EVENTS" && t.Messages == s.Seq })
+			return slices.ContainsFunc(s.Bus.Streams, func(t service.StreamStatus) bool { return t.Name == "EVENTS" && t.Messages == s.Seq })
 		},
 	}
 }
 
-func (l *lab) clickHouse() *service {
+func (l *lab) clickHouse() *backend {
 	server, g := chdbtest.Start(l), newGate(l.T)
 	disk := newGate(l.T)
 	disk.target.Store(new(server.Addr))
 	fill := l.fillable(g, disk, http.StatusInternalServerError, "Code: 243. DB::Exception: Cannot reserve 1.00 MiB, not enough space. (NOT_ENOUGH_SPACE)",
 		func(r *http.Request) bool { return strings.HasPrefix(r.URL.Query().Get("query"), "INSERT") })
-	return &service{named: "ClickHouse", gate: g, fill: fill,
+	return &backend{named: "ClickHouse", gate: g, fill: fill,
 		rollBack: func() {
 			server.Kill()
 			must(l.T, os.RemoveAll(server.Dir))
@@ -203,14 +204,14 @@ func (l *lab) clickHouse() *service {
 	}
 }
 
-func (l *lab) s3(bin string) *service {
+func (l *lab) s3(bin string) *backend {
 	g, disk := newGate(l.T), newGate(l.T)
 	start := func() int {
 		return l.server(disk, "s3", func(address string) string { return bin + "/s3 " + address + " key lab" })
 	}
 	pid := start()
 	l.Env = append(l.Env, "AWS_ENDPOINT_URL=http://"+g.address, "AWS_ACCESS_KEY_ID=key", "AWS_SECRET_ACCESS_KEY=secret")
-	return &service{named: "backup", gate: g,
+	return &backend{named: "backup", gate: g,
 		fill: l.fillable(g, disk, http.StatusInsufficientStorage, "<Error><Code>XMinioStorageFull</Code><Message>Storage backend has reached its minimum free drive threshold.</Message></Error>",
 			func(r *http.Request) bool { return r.Method == http.MethodPut }),
 		rollBack: func() {

@@ -40,7 +40,7 @@ var stormWork = []stormPiece{
 }
 
 // shortJobs is an array large enough that workers are allowed to start its members without acknowledging them first (see
-// entropy.Grant). Each member must run, must never run twice under one attempt number, and must have its complete output.
+// jobs.Grant). Each member must run, must never run twice under one attempt number, and must have its complete output.
 var shortJobs = stormPiece{
 	`entropy submit --id ID --array 10-39 --max-losses 100 -- sh -c 'echo {} $ENTROPY_ATTEMPT >>$0; echo out-{}-end' $PWD/ID.runs`,
 	`entropy wait ID && ! sort ID.runs | uniq -d | grep . && test "$(cut -c1-2 ID.runs | sort -u)" = "$(seq 10 39)" &&

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Files is an in-memory actors.Store and actors.CheckpointStore. Those interfaces document its methods.
@@ -188,12 +189,12 @@ func (f *Files) LogSize(a entropy.AssignmentID, stream string) int64 {
 }
 
 // PutCheckpoint stores a part of a job's checkpoints.
-func (f *Files) PutCheckpoint(_ context.Context, id entropy.JobID, p entropy.CheckpointPart, r io.Reader) error {
+func (f *Files) PutCheckpoint(_ context.Context, id entropy.JobID, p jobs.CheckpointPart, r io.Reader) error {
 	return f.receive(r, func(b []byte) error { return contentsOf(f.parts, id).put(p.SHA256, p.Size, b) })
 }
 
 // MissingCheckpoint returns the parts that are not stored.
-func (f *Files) MissingCheckpoint(id entropy.JobID, parts []entropy.CheckpointPart) (missing []string, err error) {
+func (f *Files) MissingCheckpoint(id entropy.JobID, parts []jobs.CheckpointPart) (missing []string, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, p := range parts {
@@ -215,17 +216,17 @@ func (f *Files) OpenCheckpoint(id entropy.JobID, sum string) (io.ReadCloser, int
 func (f *Files) CheckpointRoom(int64) error { return nil }
 
 // PruneCheckpoints removes the parts that no manifest in keep refers to.
-func (f *Files) PruneCheckpoints(id entropy.JobID, keep []entropy.CheckpointPart) error {
+func (f *Files) PruneCheckpoints(id entropy.JobID, keep []jobs.CheckpointPart) error {
 	return f.LinkCheckpoints(id, id, keep)
 }
 
 // LinkCheckpoints replaces the destination job's parts with the source job's parts that manifests refer to.
-func (f *Files) LinkCheckpoints(from, to entropy.JobID, manifests []entropy.CheckpointPart) error {
+func (f *Files) LinkCheckpoints(from, to entropy.JobID, manifests []jobs.CheckpointPart) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	needed := contents{}
 	for _, manifest := range manifests {
-		m, err := entropy.DecodeCheckpointManifest(f.parts[from][manifest.SHA256])
+		m, err := jobs.DecodeCheckpointManifest(f.parts[from][manifest.SHA256])
 		if err != nil {
 			return err
 		}

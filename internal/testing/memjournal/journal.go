@@ -7,20 +7,22 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Journal is an [actors.Journal] that commits immediately and has no I/O failures. That interface documents its methods.
 type Journal struct {
 	Reader
 	mu   sync.Mutex // serializes appends
-	taps []func([]entropy.Change)
+	taps []func([]core.Change)
 }
 
 // Open returns a journal over a store.
 func Open(s *Store) *Journal { return &Journal{Reader: NewReader(s, nil)} }
 
 // Append commits all changes or none.
-func (j *Journal) Append(_ context.Context, changes ...entropy.Change) (entropy.Position, error) {
+func (j *Journal) Append(_ context.Context, changes ...core.Change) (entropy.Position, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	seen := map[operationKey]bool{}
@@ -46,13 +48,13 @@ func (j *Journal) Append(_ context.Context, changes ...entropy.Change) (entropy.
 }
 
 // AppendThen commits a change, and invokes the callback before it returns.
-func (j *Journal) AppendThen(change entropy.Change, then func(error)) {
+func (j *Journal) AppendThen(change core.Change, then func(error)) {
 	_, err := j.Append(context.Background(), change)
 	then(err)
 }
 
 // Tap registers f for every later commit.
-func (j *Journal) Tap(f func([]entropy.Change)) {
+func (j *Journal) Tap(f func([]core.Change)) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.taps = append(j.taps, f)
@@ -79,7 +81,7 @@ func (j *Journal) numbers() map[uint64]entropy.JobID {
 	for job := range j.Store.AllJobs() {
 		ids[job.Number] = job.ID
 	}
-	for a := range all[*entropy.Array](j.Store, entropy.KindArray) {
+	for a := range all[*jobs.Array](j.Store, jobs.KindArray) {
 		ids[a.Number] = a.ID
 	}
 	return ids

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Queries implements a journal's indexed queries by scanning every job. It is safe for concurrent use if Each is.
@@ -60,8 +61,8 @@ func (q Queries) States(_ context.Context, ids []entropy.JobID) (map[entropy.Job
 }
 
 // Members summarizes the states of an array's members.
-func (q Queries) Members(_ context.Context, array entropy.JobID) (entropy.ArrayTally, error) {
-	t := entropy.ArrayTally{States: make(map[entropy.State]int64)}
+func (q Queries) Members(_ context.Context, array entropy.JobID) (jobs.ArrayTally, error) {
+	t := jobs.ArrayTally{States: make(map[entropy.State]int64)}
 	jobs, err := q.all(func(j *entropy.Job) bool { return j.Spec.Array != nil && j.Spec.Array.Of == array })
 	for _, j := range jobs {
 		t.States[j.State]++

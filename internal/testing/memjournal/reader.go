@@ -10,6 +10,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // The default page sizes, used when a filter sets no limit.
@@ -47,7 +50,7 @@ func (r Reader) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error) {
 	if err := r.begin(); err != nil {
 		return nil, err
 	}
-	if j, ok := r.Store.State(entropy.Entity(entropy.KindJob, string(id))).(*entropy.Job); ok {
+	if j, ok := r.Store.State(core.Entity(entropy.KindJob, string(id))).(*entropy.Job); ok {
 		return j.Clone(), nil
 	}
 	return nil, entropy.Errorf(entropy.CodeNotFound, "job %s not found", id)
@@ -162,11 +165,11 @@ func (r Reader) Leases(_ context.Context, w entropy.WorkerID) (held []entropy.He
 }
 
 // Workers returns all workers, oldest first.
-func (r Reader) Workers(context.Context) ([]*entropy.Worker, error) {
+func (r Reader) Workers(context.Context) ([]*jobs.Worker, error) {
 	if err := r.begin(); err != nil {
 		return nil, err
 	}
-	return slices.Collect(all[*entropy.Worker](r.Store, entropy.KindWorker)), nil
+	return slices.Collect(all[*jobs.Worker](r.Store, core.KindWorker)), nil
 }
 
 // Actions returns a page of actions, newest first.
@@ -174,34 +177,34 @@ func (r Reader) Actions(_ context.Context, f entropy.ActionFilter) (entropy.Acti
 	if err := r.begin(); err != nil {
 		return entropy.ActionPage{}, err
 	}
-	return SelectActions(slices.Collect(all[*entropy.Action](r.Store, entropy.KindAction)), f)
+	return SelectActions(slices.Collect(all[*actions.Action](r.Store, actions.KindAction)), f)
 }
 
 // SelectActions returns one page of the actions in list that match f, newest first. The list must be sorted oldest first.
-func SelectActions(list []*entropy.Action, f entropy.ActionFilter) (page entropy.ActionPage, err error) {
+func SelectActions(list []*actions.Action, f entropy.ActionFilter) (page entropy.ActionPage, err error) {
 	page.Actions, page.Next, err = newestFirst(list, f.Selects, f.Cursor, f.Limit)
 	return page, err
 }
 
 // Document returns a document, or CodeNotFound.
-func (r Reader) Document(_ context.Context, entity string) (entropy.Document, error) {
+func (r Reader) Document(_ context.Context, entity string) (core.Document, error) {
 	if err := r.begin(); err != nil {
 		return nil, err
 	}
-	if d, ok := r.Store.State(entity).(entropy.Document); ok {
+	if d, ok := r.Store.State(entity).(core.Document); ok {
 		return d, nil
 	}
 	return nil, entropy.Errorf(entropy.CodeNotFound, "there is no %s", entity)
 }
 
 // Documents calls f with every document of a kind, by ID.
-func (r Reader) Documents(_ context.Context, kind string, f func(entropy.Document) error) error {
+func (r Reader) Documents(_ context.Context, kind string, f func(core.Document) error) error {
 	if err := r.begin(); err != nil {
 		return err
 	}
 	byID := func(a, b *head) int { return strings.Compare(a.entity, b.entity) }
 	for _, h := range slices.SortedFunc(slices.Values(r.Store.headsOf(kind)), byID) {
-		if err := f(r.Store.load(h).(entropy.Document)); err != nil {
+		if err := f(r.Store.load(h).(core.Document)); err != nil {
 			return err
 		}
 	}
@@ -209,9 +212,9 @@ func (r Reader) Documents(_ context.Context, kind string, f func(entropy.Documen
 }
 
 // UnmadeArrays returns the arrays whose members have not all been created yet, sorted by ID.
-func (r Reader) UnmadeArrays(ctx context.Context) (arrays []*entropy.Array, err error) {
-	err = r.Documents(ctx, entropy.KindArray, func(d entropy.Document) error {
-		if a := d.(*entropy.Array); a.Unmade() > 0 {
+func (r Reader) UnmadeArrays(ctx context.Context) (arrays []*jobs.Array, err error) {
+	err = r.Documents(ctx, jobs.KindArray, func(d core.Document) error {
+		if a := d.(*jobs.Array); a.Unmade() > 0 {
 			arrays = append(arrays, a)
 		}
 		return nil
@@ -259,7 +262,7 @@ func (r Reader) LastClaim(_ context.Context, w entropy.WorkerID) (incarnation, s
 }
 
 // Operation returns the record of a completed operation, or nil.
-func (r Reader) Operation(_ context.Context, principal, id string) (*entropy.OperationRecord, error) {
+func (r Reader) Operation(_ context.Context, principal, id string) (*core.OperationRecord, error) {
 	if err := r.begin(); err != nil {
 		return nil, err
 	}

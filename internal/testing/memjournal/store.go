@@ -17,6 +17,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // Store is the durable content of a journal. It is safe for concurrent use, but
@@ -28,7 +31,7 @@ type Store struct {
 	log      []entropy.Event    // seq is index + 1
 	heads    map[string]*head   // by entity ID
 	byKind   map[string][]*head // oldest first; readers use these slices without the lock, so never overwrite an element
-	ops      map[operationKey]entropy.OperationRecord
+	ops      map[operationKey]core.OperationRecord
 	claims   map[entropy.WorkerID]claim
 	liveness actors.Liveness
 }
@@ -54,7 +57,7 @@ type claim struct {
 // after committing it.
 func New() *Store {
 	return &Store{heads: map[string]*head{}, byKind: map[string][]*head{},
-		ops: map[operationKey]entropy.OperationRecord{}, claims: map[entropy.WorkerID]claim{}}
+		ops: map[operationKey]core.OperationRecord{}, claims: map[entropy.WorkerID]claim{}}
 }
 
 // NewEncoded returns an empty store that passes events and states through their
@@ -83,7 +86,7 @@ func (s *Store) Clone() *Store {
 // Check returns a CodeConflict error if a change expects another version of its
 // entity, or repeats an operation. A change without events only records its
 // operation, whatever the version.
-func (s *Store) Check(ch *entropy.Change) error {
+func (s *Store) Check(ch *core.Change) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var have uint64
@@ -103,7 +106,7 @@ func (s *Store) Check(ch *entropy.Change) error {
 
 // Commit numbers the events of the changes and stores the changes in one step. It returns the events as a reader will
 // see them, and an error if one of them does not round-trip through its encoding.
-func (s *Store) Commit(changes ...entropy.Change) ([]entropy.Event, error) {
+func (s *Store) Commit(changes ...core.Change) ([]entropy.Event, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	first := len(s.log)
@@ -148,7 +151,7 @@ func (s *Store) appendEvent(h *head, e *entropy.Event) error {
 		}
 	}
 	if e.Type == entropy.JobAssigned {
-		assigned, err := entropy.DecodeJobEvent(stored)
+		assigned, err := jobs.DecodeJobEvent(stored)
 		if err != nil {
 			return err
 		}
@@ -177,9 +180,9 @@ func (s *Store) project(h *head, state any) {
 		return
 	}
 	switch state := state.(type) {
-	case *entropy.Worker:
+	case *jobs.Worker:
 		h.record = must(state.EncodeRecord())
-	case entropy.Document:
+	case core.Document:
 		h.record = must(json.Marshal(state))
 	case *entropy.Job:
 		h.record = must(state.EncodeRecord())
@@ -189,8 +192,8 @@ func (s *Store) project(h *head, state any) {
 	}
 }
 
-// State returns the newest state of an entity: a *entropy.Job, a *entropy.Worker or
-// an entropy.Document. It returns nil if the entity does not exist.
+// State returns the newest state of an entity: a *entropy.Job, a *jobs.Worker or
+// an core.Document. It returns nil if the entity does not exist.
 func (s *Store) State(entity string) any {
 	s.mu.Lock()
 	h := s.heads[entity]
@@ -209,11 +212,11 @@ func (s *Store) load(h *head) any {
 	}
 	switch kind, _ := entropy.SplitEntity(h.entity); kind {
 	case entropy.KindJob:
-		return must(entropy.DecodeJob(h.record, h.spec))
-	case entropy.KindWorker:
-		return must(entropy.DecodeWorker(h.record))
+		return must(jobs.DecodeJob(h.record, h.spec))
+	case core.KindWorker:
+		return must(jobs.DecodeWorker(h.record))
 	}
-	doc := entropy.NewDocument(h.entity)
+	doc := service.NewDocument(h.entity)
 	return must(doc, json.Unmarshal(h.record, doc))
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 var _ actors.TreeJournal = Reader{}
@@ -27,7 +28,7 @@ func (r Reader) JobEvents(_ context.Context, id entropy.JobID, first, last uint6
 	if err := r.begin(); err != nil {
 		return nil, err
 	}
-	entity := entropy.Entity(entropy.KindJob, string(id))
+	entity := core.Entity(entropy.KindJob, string(id))
 	for _, e := range r.Store.Log() {
 		if e.EntityID == entity && first <= e.Version && e.Version <= last {
 			events = append(events, e)

@@ -67,7 +67,7 @@ func (y *tidy) checkFieldDocs(spec *ast.TypeSpec) {
 
 var (
 	structTag = regexp.MustCompile("`json:[^`]*`")
-	fieldType = regexp.MustCompile(`(?m)^(\t\w+ +(?:\*|\[\]|map\[\w+\])*)([A-Z])`) // up to a field's unqualified type name
+	fieldType = regexp.MustCompile(`(?m)^(\t\w+ +(?:\*|\[\]|map\[\w+\])*)([A-Z]\w*)`) // up to a field's unqualified type name
 	docLink   = regexp.MustCompile(`\[(\*?(?:\w+\.)?[A-Z][\w.]*)\]`)
 )
 
@@ -75,15 +75,18 @@ var (
 func unlink(text string) string { return docLink.ReplaceAllString(text, "$1") }
 
 // comment returns the doc comment for an alias of m. The qualifier is how the alias's package refers to the root's names.
-func (m mainType) comment(alias, qualifier string) string {
-	definition := structTag.ReplaceAllString(unlink(unqualify(m.definition)), "")
-	definition = "type " + alias + " " + fieldType.ReplaceAllString(definition, "${1}"+qualifier+"${2}")
+func (m mainType) comment(alias, qualifier string, names spelling) string {
+	definition := structTag.ReplaceAllString(unlink(names.unqualify(m.definition)), "")
+	definition = "type " + alias + " " + fieldType.ReplaceAllStringFunc(definition, func(field string) string {
+		parts := fieldType.FindStringSubmatch(field)
+		return parts[1] + names.qualify(parts[2], m.pkg, qualifier)
+	})
 	aligned, err := format.Source([]byte(definition))
 	if err != nil {
 		panic(err) // the definition comes from a parsed file
 	}
 	text := fmt.Sprintf("%s\n\t%s\n\nFor the definition and any methods, see [%s/api/%s.%s]:\n\n\tgo doc api/%[4]s.%[5]s",
-		alias+strings.TrimPrefix(unlink(unqualify(m.doc)), m.name), strings.ReplaceAll(string(aligned), "\n", "\n\t"), modulePath, m.pkg, m.name)
+		alias+strings.TrimPrefix(unlink(names.unqualify(m.doc)), m.name), strings.ReplaceAll(string(aligned), "\n", "\n\t"), modulePath, m.pkg, m.name)
 	return "// " + strings.ReplaceAll(text, "\n", "\n// ") + "\n"
 }
 

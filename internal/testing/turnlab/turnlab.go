@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
@@ -21,12 +22,12 @@ type Lab struct {
 	T *testing.T
 
 	journal                  *journal
-	users                    sync.Map // entropy.Principal by its string
+	users                    sync.Map // core.Principal by its string
 	incarnation, claims, ran uint64
 }
 
 // Fault decides the fate of a change: whether it is written, and which error its writer gets.
-type Fault func(entropy.Change) (written bool, err error)
+type Fault func(core.Change) (written bool, err error)
 
 // journal passes everything through the stored format, and applies a [Fault].
 type journal struct {
@@ -36,7 +37,7 @@ type journal struct {
 }
 
 // Append implements the actors' journal.
-func (j *journal) Append(ctx context.Context, changes ...entropy.Change) (entropy.Position, error) {
+func (j *journal) Append(ctx context.Context, changes ...core.Change) (entropy.Position, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	written, reported := true, error(nil)
@@ -54,7 +55,7 @@ func (j *journal) Append(ctx context.Context, changes ...entropy.Change) (entrop
 }
 
 // AppendThen implements the actors' journal.
-func (j *journal) AppendThen(change entropy.Change, then func(error)) {
+func (j *journal) AppendThen(change core.Change, then func(error)) {
 	_, err := j.Append(context.Background(), change)
 	then(err)
 }
@@ -73,7 +74,7 @@ func Run(t *testing.T, f func(*Lab)) {
 	})
 }
 
-var worker = entropy.WithPrincipal(context.Background(), entropy.Principal{Role: entropy.RoleWorker, Name: "w", KeyHash: "key"})
+var worker = core.WithPrincipal(context.Background(), core.Principal{Role: core.RoleWorker, Name: "w", KeyHash: "key"})
 
 func (l *Lab) start(store *memjournal.Store) {
 	l.journal = &journal{Journal: memjournal.Open(store)}
@@ -83,8 +84,8 @@ func (l *Lab) start(store *memjournal.Store) {
 	l.Want(err, "")
 	held, err := l.journal.Leases(worker, "w")
 	l.Want(err, "")
-	r, err := l.Register(worker, entropy.Registration{Nonce: entropy.NewID(), KeyHash: "key", BootID: "boot", SpoolID: "spool", Hostname: "w", Slots: 64,
-		Labels: map[string]string{entropy.LabelActors: "yes"}, Inventory: held})
+	r, err := l.Register(worker, jobs.Registration{Nonce: entropy.NewID(), KeyHash: "key", BootID: "boot", SpoolID: "spool", Hostname: "w", Slots: 64,
+		Labels: map[string]string{jobs.LabelActors: "yes"}, Inventory: held})
 	l.Want(err, "")
 	l.incarnation, l.claims = r.Incarnation, 0
 }
@@ -121,18 +122,18 @@ func (l *Lab) Want(err error, code entropy.Code) {
 }
 
 // AddUser adds a user, and returns a context for their calls.
-func (l *Lab) AddUser(name string, level entropy.Role, tenant string) context.Context {
-	who := entropy.Principal{Role: entropy.RolePerson, Name: name, Level: level, Tenant: tenant}
+func (l *Lab) AddUser(name string, level core.Role, tenant string) context.Context {
+	who := core.Principal{Role: core.RolePerson, Name: name, Level: level, Tenant: tenant}
 	l.users.Store(who.String(), who)
-	return entropy.WithPrincipal(context.Background(), who)
+	return core.WithPrincipal(context.Background(), who)
 }
 
 // RemoveUser removes a user.
-func (l *Lab) RemoveUser(name string) { l.users.Store("person:"+name, entropy.Principal{}) }
+func (l *Lab) RemoveUser(name string) { l.users.Store("person:"+name, core.Principal{}) }
 
-func (l *Lab) user(principal string) (entropy.Principal, bool) {
+func (l *Lab) user(principal string) (core.Principal, bool) {
 	v, known := l.users.Load(principal)
-	who, _ := v.(entropy.Principal)
+	who, _ := v.(core.Principal)
 	return who, !known || who.Role != ""
 }
 
@@ -146,19 +147,19 @@ type Attempt struct {
 func (l *Lab) Start() *Attempt {
 	l.T.Helper()
 	l.claims++
-	r, err := l.Claim(worker, entropy.ClaimRequest{Incarnation: l.incarnation, ClaimSeq: l.claims, Want: 1, Wait: entropy.Duration(time.Second)})
+	r, err := l.Claim(worker, jobs.ClaimRequest{Incarnation: l.incarnation, ClaimSeq: l.claims, Want: 1, Wait: entropy.Duration(time.Second)})
 	if l.Want(err, ""); len(r.Assignments) == 0 {
 		return nil
 	}
 	held := entropy.Held{JobID: r.Assignments[0].JobID, AssignmentID: r.Assignments[0].AssignmentID}
-	_, err = l.Ack(worker, entropy.AckRequest{Incarnation: l.incarnation, Items: []entropy.Held{held}})
+	_, err = l.Ack(worker, jobs.AckRequest{Incarnation: l.incarnation, Items: []entropy.Held{held}})
 	l.Want(err, "")
 	return &Attempt{held, l}
 }
 
 // Context returns a context for calls with the attempt's token.
 func (a *Attempt) Context() context.Context {
-	return entropy.WithPrincipal(context.Background(), entropy.Principal{Role: entropy.RoleJob, Name: string(a.JobID), Token: string(a.AssignmentID)})
+	return core.WithPrincipal(context.Background(), core.Principal{Role: core.RoleJob, Name: string(a.JobID), Token: string(a.AssignmentID)})
 }
 
 // Commit commits turns, and returns the next batch. The zero commit returns the first batch.
@@ -168,12 +169,12 @@ func (a *Attempt) Commit(c jobs.TurnCommit) (jobs.TurnBatch, error) {
 
 // End reports that the attempt's program has exited.
 func (a *Attempt) End(exit int) {
-	l, outcome := a.lab, entropy.OutcomeSucceeded
+	l, outcome := a.lab, jobs.OutcomeSucceeded
 	l.T.Helper()
 	if l.ran++; exit != 0 {
-		outcome = entropy.OutcomeFailed
+		outcome = jobs.OutcomeFailed
 	}
-	_, err := l.Complete(worker, entropy.CompleteRequest{Incarnation: l.incarnation, Items: []entropy.Completion{{JobID: a.JobID, AssignmentID: a.AssignmentID,
+	_, err := l.Complete(worker, jobs.CompleteRequest{Incarnation: l.incarnation, Items: []jobs.Completion{{JobID: a.JobID, AssignmentID: a.AssignmentID,
 		SpoolID: "spool", CompletionSeq: l.ran, Outcome: outcome, ExitCode: &exit, Reason: entropy.ReasonExit}}})
 	l.Want(err, "")
 	synctest.Wait()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // Submit submits n jobs in full batches, and returns the ID of the last.
@@ -38,7 +39,7 @@ func Flow(ctx context.Context, s entropy.Service, n, underWay int, spec entropy.
 	var lasts []entropy.JobID
 	for n > 0 || len(lasts) > 0 {
 		if n == 0 || len(lasts)*size >= underWay {
-			ended, err := s.Wait(ctx, lasts[:1], entropy.MaxWait)
+			ended, err := s.Wait(ctx, lasts[:1], service.MaxWait)
 			if err != nil {
 				return err
 			}

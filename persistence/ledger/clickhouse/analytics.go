@@ -9,6 +9,8 @@ import (
 	"github.com/ClickHouse/clickhouse-go/v2/lib/driver"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
@@ -34,8 +36,8 @@ func (l *Ledger) query(ctx context.Context, stmt string, args []any, each func(r
 }
 
 // Events implements [ledger.Analytics].
-func (l *Ledger) Events(ctx context.Context, f entropy.LedgerFilter) (entropy.LedgerPage, error) {
-	page := entropy.LedgerPage{Entries: []entropy.LedgerEntry{}, Next: f.After}
+func (l *Ledger) Events(ctx context.Context, f entropy.LedgerFilter) (analysis.LedgerPage, error) {
+	page := analysis.LedgerPage{Entries: []analysis.LedgerEntry{}, Next: f.After}
 	w := new(ledger.Where)
 	w.And("row > ?", f.After)
 	w.Equal("entity", f.Entity)
@@ -64,7 +66,7 @@ func (l *Ledger) Events(ctx context.Context, f entropy.LedgerFilter) (entropy.Le
 	}
 	w.Args = append(w.Args, min(n, entropy.MaxIngest))
 	err := l.query(ctx, "SELECT row, received_at, origin, body FROM {db}.event WHERE "+w.String()+" ORDER BY row LIMIT ?", w.Args, func(r driver.Rows) error {
-		var e entropy.LedgerEntry
+		var e analysis.LedgerEntry
 		var body string
 		if err := r.Scan(&e.Row, &e.ReceivedAt, &e.Origin, &body); err != nil {
 			return err
@@ -164,7 +166,7 @@ func (l *Ledger) Transitions(ctx context.Context, f ledger.StepFilter) ([]ledger
 	return all, err
 }
 
-func ofActions(f entropy.ActionStatsFilter) *ledger.Where {
+func ofActions(f analysis.ActionStatsFilter) *ledger.Where {
 	w := new(ledger.Where)
 	w.Equal("command", f.Command)
 	w.Equal("tenant", f.Tenant)
@@ -178,7 +180,7 @@ func ofActions(f entropy.ActionStatsFilter) *ledger.Where {
 }
 
 // ActionStates implements [ledger.Analytics].
-func (l *Ledger) ActionStates(ctx context.Context, f entropy.ActionStatsFilter) ([]ledger.ActionState, error) {
+func (l *Ledger) ActionStates(ctx context.Context, f analysis.ActionStatsFilter) ([]ledger.ActionState, error) {
 	w := ofActions(f)
 	all := []ledger.ActionState{}
 	err := l.query(ctx,
@@ -192,7 +194,7 @@ func (l *Ledger) ActionStates(ctx context.Context, f entropy.ActionStatsFilter) 
 				&a.RequestedAt, &a.AcceptedAt, &a.FinishedAt, &a.TriggeredAt, &a.Retries); err != nil {
 				return err
 			}
-			a.DryRun, a.State, a.RequestedAt = dry != 0, entropy.ActionState(state), a.RequestedAt.UTC()
+			a.DryRun, a.State, a.RequestedAt = dry != 0, actions.ActionState(state), a.RequestedAt.UTC()
 			for _, t := range []*time.Time{a.AcceptedAt, a.FinishedAt, a.TriggeredAt} {
 				if t != nil {
 					*t = t.UTC()
@@ -212,11 +214,11 @@ const statsQuery = `SELECT command, tenant, count(), countIf(state = 'succeeded'
 FROM {db}.action_state_current AS s WHERE dry_run = 0 AND {where} GROUP BY command, tenant ORDER BY command, tenant LIMIT ?`
 
 // ActionStats implements [ledger.Analytics].
-func (l *Ledger) ActionStats(ctx context.Context, f entropy.ActionStatsFilter) ([]entropy.ActionStats, error) {
+func (l *Ledger) ActionStats(ctx context.Context, f analysis.ActionStatsFilter) ([]analysis.ActionStats, error) {
 	w := ofActions(f)
-	all := []entropy.ActionStats{}
+	all := []analysis.ActionStats{}
 	err := l.query(ctx, strings.ReplaceAll(statsQuery, "{where}", w.String()), append(w.Args, ledger.Limit(f.Limit)), func(r driver.Rows) error {
-		var s entropy.ActionStats
+		var s analysis.ActionStats
 		var toAccept, toRepair float64
 		var kinds []string
 		var counts []uint64
@@ -228,7 +230,7 @@ func (l *Ledger) ActionStats(ctx context.Context, f entropy.ActionStatsFilter) (
 		ledger.Rates(&s, toAccept, toRepair)
 		all = append(all, s)
 		for i, k := range kinds {
-			ledger.AddError(all[len(all)-1:], s.Command, s.Tenant, entropy.ActionErrors{Kind: k, N: counts[i]})
+			ledger.AddError(all[len(all)-1:], s.Command, s.Tenant, analysis.ActionErrors{Kind: k, N: counts[i]})
 		}
 		return nil
 	})

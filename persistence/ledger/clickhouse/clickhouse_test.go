@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse/chdbtest"
@@ -28,7 +28,7 @@ func embedded(t *testing.T, path string) *sqlite.Ledger {
 	return l
 }
 
-func record(t *testing.T, l *sqlite.Ledger, obs []entropy.Observation) {
+func record(t *testing.T, l *sqlite.Ledger, obs []analysis.Observation) {
 	t.Helper()
 	for chunk := range slices.Chunk(obs, 1000) {
 		if _, _, err := l.Record(context.Background(), at, chunk, nil); err != nil {
@@ -85,7 +85,7 @@ func mirror(t *testing.T, l *clickhouse.Ledger, source ledger.Mirrored) *clickho
 // the embedded ledger.
 func TestConformance(t *testing.T) {
 	s := chdbtest.Start(t)
-	ledgertest.Conformance(t, 8_000, func(t *testing.T, obs []entropy.Observation) ledger.Analytics {
+	ledgertest.Conformance(t, 8_000, func(t *testing.T, obs []analysis.Observation) ledger.Analytics {
 		l := embedded(t, filepath.Join(t.TempDir(), "ledger.db"))
 		record(t, l, obs)
 		c := connect(t, config(s))

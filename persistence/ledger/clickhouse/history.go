@@ -7,7 +7,7 @@ import (
 
 	"github.com/ClickHouse/clickhouse-go/v2/lib/driver"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/recall"
 )
 
@@ -80,7 +80,7 @@ func (m *Mirror) History(ctx context.Context, limits recall.Limits) ([]recall.En
 	level, s := limits.Level(sizes), recall.New(limits, nil)
 	query := fmt.Sprintf(historyQuery, level, jobs, len(sizes)-jobs, limits.PerKind, level/recall.JobEvents, limits.Findings)
 	if err := m.ledger.query(ctx, query, nil, func(r driver.Rows) error {
-		var e entropy.LedgerEntry
+		var e analysis.LedgerEntry
 		var from, body string
 		if err := r.Scan(&e.Row, &from, &e.ReceivedAt, &e.Origin, &body); err != nil {
 			return err

@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/analysis/recall"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse/chdbtest"
@@ -22,7 +25,7 @@ var smallHistory = recall.Limits{Events: 400, Least: 8, Most: 100, PerKind: 20, 
 
 // mixedEvents returns events from sources of every kind, some rare and some frequent. It also returns the IDs of the
 // events that History should keep within the limits of smallHistory.
-func mixedEvents(t *testing.T) (obs []entropy.Observation, want []string) {
+func mixedEvents(t *testing.T) (obs []analysis.Observation, want []string) {
 	t.Helper()
 	add := func(kept bool, origin, typ, entity, correlation, attrs string) {
 		e := entropy.Event{ID: fmt.Sprint("e", len(obs)), TS: at.Add(time.Duration(len(obs)) * time.Second), Type: typ, EntityID: entity, CorrelationID: correlation,
@@ -36,7 +39,7 @@ func mixedEvents(t *testing.T) (obs []entropy.Observation, want []string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if obs = append(obs, entropy.Observation{Event: e, Body: body, Origin: origin}); kept {
+		if obs = append(obs, analysis.Observation{Event: e, Body: body, Origin: origin}); kept {
 			want = append(want, e.ID)
 		}
 	}
@@ -45,12 +48,12 @@ func mixedEvents(t *testing.T) (obs []entropy.Observation, want []string) {
 		add(kept, "journal", entropy.JobSubmitted, id, "", `{"spec":{`+spec+`,"env":{"KEY":"SECRET"}}}`)
 		add(kept, "journal", entropy.JobSucceeded, id, "", `{"result":"SECRET"}`)
 	}
-	add(true, "analyzer", entropy.EntropyMuted, "system:analyzer", "", `{"id":"m"}`)
-	add(false, "http", entropy.EntropyMuted, "system:analyzer", "", `{"id":"forged"}`)
+	add(true, "analyzer", analysis.EntropyMuted, "system:analyzer", "", `{"id":"m"}`)
+	add(false, "http", analysis.EntropyMuted, "system:analyzer", "", `{"id":"forged"}`)
 	for range 4 { // these rare events use 32 of the budget of 400; a job counts as four events
 		add(true, "http", "report", "service:api", "", `{"latency_ms":5,"note":"SECRET"}`)
-		add(true, "journal", entropy.ScheduleFired, "schedule:monthly", "", `{}`)
-		add(true, "journal", entropy.ActionRequestedType, fmt.Sprint("action:", len(obs)), "", `{"command":"page","args":{"to":"SECRET"}}`)
+		add(true, "journal", schedules.ScheduleFired, "schedule:monthly", "", `{}`)
+		add(true, "journal", actions.ActionRequestedType, fmt.Sprint("action:", len(obs)), "", `{"command":"page","args":{"to":"SECRET"}}`)
 		add(true, "journal", "worker.registered", "worker:w", "", `{}`)
 		add(false, "journal", "token.created", "token:t", "", `{}`)
 		job(true, `"name":"monthly","command":["run","SECRET"]`)
@@ -62,8 +65,8 @@ func mixedEvents(t *testing.T) (obs []entropy.Observation, want []string) {
 		add(left <= level, "http", "ping", "service:db", "", `{"value":1}`)
 		add(left <= level, "http", fmt.Sprint("step", i%3), "pipeline:p", fmt.Sprint("run", i/3), `{}`)
 		add(left <= 20, "http", "placed", fmt.Sprint("order:", i), "", `{}`)
-		add(left <= 5, "analyzer", []string{entropy.EntropyDeviation, entropy.EntropyRecovered}[i%2], "service:api", "", `{}`)
-		add(false, "analyzer", entropy.EntropyPhi, "system:phi", "", `{}`)
+		add(left <= 5, "analyzer", []string{analysis.EntropyDeviation, analysis.EntropyRecovered}[i%2], "service:api", "", `{}`)
+		add(false, "analyzer", analysis.EntropyPhi, "system:phi", "", `{}`)
 		job(left <= level/recall.JobEvents, fmt.Sprintf(`"command":["/opt/%d/convert","SECRET"]`, i))
 	}
 	return obs, want

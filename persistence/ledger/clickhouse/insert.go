@@ -11,6 +11,7 @@ import (
 	"github.com/ClickHouse/clickhouse-go/v2/lib/driver"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
@@ -57,7 +58,7 @@ func values(id string, base uint64, r *ledger.Row) []any {
 // sensitive attributes of journal events are redacted, as they are on the message bus.
 func body(r *ledger.Row, e entropy.Event) string {
 	attrs := redact.Finding(&e)
-	if r.Origin == entropy.OriginJournal {
+	if r.Origin == analysis.OriginJournal {
 		attrs = redact.Attrs(&e)
 	}
 	if bytes.Equal(attrs, e.Attrs) {

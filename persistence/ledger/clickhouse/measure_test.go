@@ -18,6 +18,7 @@ import (
 	ch "github.com/ClickHouse/clickhouse-go/v2"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse/chdbtest"
@@ -40,7 +41,7 @@ func TestMeasure(t *testing.T) {
 	cfg.Batch = 0
 	c := connect(t, cfg)
 	cpu := cpuTime(t, s)
-	fill(t, n, 1000, func([]entropy.Observation) error { return nil })
+	fill(t, n, 1000, func([]analysis.Observation) error { return nil })
 	making := cpuTime(t, s) - cpu // the CPU time to generate the events, which is subtracted from each fill
 	cpu += making
 	say := func(what string, took, apart time.Duration) {
@@ -49,7 +50,7 @@ func TestMeasure(t *testing.T) {
 		cpu += used
 	}
 	t.Logf("%d events", n)
-	say("SQLite, ingest: events and what is counted, fsync per 1,000", fill(t, n, 1000, func(obs []entropy.Observation) error {
+	say("SQLite, ingest: events and what is counted, fsync per 1,000", fill(t, n, 1000, func(obs []analysis.Observation) error {
 		_, _, err := l.Record(context.Background(), at, obs, nil)
 		return err
 	}), making)
@@ -77,7 +78,7 @@ func TestMeasure(t *testing.T) {
 }
 
 // fill passes n events to f in batches of the given size. It returns the time spent in f, which excludes generating the events.
-func fill(t *testing.T, n, size int, f func(obs []entropy.Observation) error) (took time.Duration) {
+func fill(t *testing.T, n, size int, f func(obs []analysis.Observation) error) (took time.Duration) {
 	g := ledgertest.NewGenerator(9)
 	for left := n; left > 0; left -= size {
 		obs := g.Next(min(size, left))
@@ -114,7 +115,7 @@ func bareSQLite(t *testing.T, n int, path string) time.Duration {
 	if _, err := db.Exec("CREATE TABLE e (row INTEGER PRIMARY KEY, id TEXT, ts INTEGER, entity TEXT, type TEXT, body TEXT)"); err != nil {
 		t.Fatal(err)
 	}
-	return fill(t, n, 1000, func(obs []entropy.Observation) error {
+	return fill(t, n, 1000, func(obs []analysis.Observation) error {
 		tx, err := db.Begin()
 		if err != nil {
 			return err
@@ -142,7 +143,7 @@ func bareClickHouse(t *testing.T, n int, s *chdbtest.Server) time.Duration {
 	if err := conn.Exec(t.Context(), "CREATE TABLE default.bare (id String, ts DateTime64(6, 'UTC'), entity String, type LowCardinality(String), body String CODEC(ZSTD(3))) ENGINE = MergeTree ORDER BY ts"); err != nil {
 		t.Fatal(err)
 	}
-	return fill(t, n, 20_000, func(obs []entropy.Observation) error {
+	return fill(t, n, 20_000, func(obs []analysis.Observation) error {
 		b, err := conn.PrepareBatch(t.Context(), "INSERT INTO default.bare (id, ts, entity, type, body)")
 		if err != nil {
 			return err
@@ -166,7 +167,7 @@ func answers(t *testing.T, l ledger.Analytics) {
 		_, err = l.Transitions(t.Context(), f)
 	}
 	if err == nil {
-		_, err = l.ActionStats(t.Context(), entropy.ActionStatsFilter{})
+		_, err = l.ActionStats(t.Context(), analysis.ActionStatsFilter{})
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -249,7 +250,7 @@ func TestMigration(t *testing.T) {
 		}
 	}
 	c, l := connect(t, config(s)), embedded(t, filepath.Join(t.TempDir(), "ledger.db"))
-	fill(t, 2000, 1000, func(obs []entropy.Observation) error {
+	fill(t, 2000, 1000, func(obs []analysis.Observation) error {
 		_, _, err := l.Record(context.Background(), at, obs, nil)
 		return err
 	})

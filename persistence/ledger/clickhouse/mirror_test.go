@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
@@ -38,8 +39,8 @@ func same(t *testing.T, got, want ledger.Analytics) {
 	gt, err1 := got.Transitions(t.Context(), all)
 	wt, err2 := want.Transitions(t.Context(), all)
 	differ("transitions", ledgertest.Differ(gt, wt), err1, err2)
-	ga, err1 := got.ActionStats(t.Context(), entropy.ActionStatsFilter{})
-	wa, err2 := want.ActionStats(t.Context(), entropy.ActionStatsFilter{})
+	ga, err1 := got.ActionStats(t.Context(), analysis.ActionStatsFilter{})
+	wa, err2 := want.ActionStats(t.Context(), analysis.ActionStatsFilter{})
 	differ("actions", ledgertest.Differ(ga, wa), err1, err2)
 	if len(gs) == 0 || len(gt) == 0 || len(ga) == 0 {
 		t.Error("there is nothing to compare")

@@ -93,12 +93,12 @@ func TestMirrorWithoutTheSyncPrivilege(t *testing.T) {
 // importParcels imports the events numbered [from, to), and returns the import's ID.
 func importParcels(t *testing.T, store imports.Store, now time.Time, replaces int64, from, to int, shift time.Duration) int64 {
 	t.Helper()
-	var obs []entropy.Observation
+	var obs []analysis.Observation
 	for i := from; i < to; i++ {
 		e := entropy.Event{ID: fmt.Sprint("p", i), EntityID: "parcel:all", Type: fmt.Sprint("parcel.step", i%7), CorrelationID: fmt.Sprint("parcel:", i/7),
 			TS: at.Add(time.Duration(i)*time.Minute + shift), Attrs: fmt.Appendf(nil, `{"latency_ms":%d}`, i)}
 		body, _ := json.Marshal(e)
-		obs = append(obs, entropy.Observation{Event: e, Body: body, Origin: "http:admin"})
+		obs = append(obs, analysis.Observation{Event: e, Body: body, Origin: "http:admin"})
 	}
 	m, err := store.BeginImport(t.Context(), analysis.ImportSpec{Replaces: replaces})
 	if err == nil {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
@@ -30,7 +32,7 @@ func words(e *entropy.Event) (w actionWords) {
 	return w
 }
 
-func (r *reference) stories(f entropy.ActionStatsFilter) (all []*actionHistory) {
+func (r *reference) stories(f analysis.ActionStatsFilter) (all []*actionHistory) {
 	byID := map[string]*actionHistory{}
 	for _, e := range r.events {
 		if id, ok := strings.CutPrefix(e.EntityID, "action:"); ok {
@@ -72,10 +74,10 @@ func (s *actionHistory) deriveState() {
 		if e.Type == "action.evidence" {
 			continue
 		}
-		state := entropy.ActionState(w.State)
+		state := actions.ActionState(w.State)
 		if a.State == "" || later(state, e.TS, a.State, decided) {
 			a.State, decided, a.Reason = state, e.TS, ""
-			if state == entropy.ActionFailed {
+			if state == actions.ActionFailed {
 				a.Reason = w.Reason
 			}
 		}
@@ -98,26 +100,26 @@ func (s *actionHistory) deriveState() {
 	}
 }
 
-func later(a entropy.ActionState, at time.Time, b entropy.ActionState, bt time.Time) bool {
+func later(a actions.ActionState, at time.Time, b actions.ActionState, bt time.Time) bool {
 	if a.Terminal() != b.Terminal() {
 		return a.Terminal()
 	}
 	if !at.Equal(bt) {
 		return at.After(bt)
 	}
-	return slices.Index(entropy.ActionStates, a) > slices.Index(entropy.ActionStates, b)
+	return slices.Index(actions.ActionStates, a) > slices.Index(actions.ActionStates, b)
 }
 
-func (r *reference) actionStates(f entropy.ActionStatsFilter) (all []ledger.ActionState) {
+func (r *reference) actionStates(f analysis.ActionStatsFilter) (all []ledger.ActionState) {
 	for _, s := range r.stories(f) {
 		all = append(all, s.state)
 	}
 	return all
 }
 
-func (r *reference) actionStats(f entropy.ActionStatsFilter) (all []entropy.ActionStats) {
+func (r *reference) actionStats(f analysis.ActionStatsFilter) (all []analysis.ActionStats) {
 	type sum struct {
-		entropy.ActionStats
+		analysis.ActionStats
 		accept, repair float64
 		errors         map[string]uint64
 	}
@@ -129,13 +131,13 @@ func (r *reference) actionStats(f entropy.ActionStatsFilter) (all []entropy.Acti
 		}
 		t := sums[pair{a.Command, a.Tenant}]
 		if t == nil {
-			t = &sum{ActionStats: entropy.ActionStats{Command: a.Command, Tenant: a.Tenant}, errors: map[string]uint64{}}
+			t = &sum{ActionStats: analysis.ActionStats{Command: a.Command, Tenant: a.Tenant}, errors: map[string]uint64{}}
 			sums[pair{a.Command, a.Tenant}] = t
 		}
 		t.Requested++
 		t.Retries += a.Retries
-		*map[entropy.ActionState]*uint64{entropy.ActionSucceeded: &t.Succeeded, entropy.ActionFailed: &t.Failed, entropy.ActionCanceled: &t.Canceled,
-			entropy.ActionRequested: &t.Open, entropy.ActionAccepted: &t.Open, entropy.ActionStarted: &t.Open, entropy.ActionRetrying: &t.Open}[a.State]++
+		*map[actions.ActionState]*uint64{entropy.ActionSucceeded: &t.Succeeded, actions.ActionFailed: &t.Failed, actions.ActionCanceled: &t.Canceled,
+			actions.ActionRequested: &t.Open, actions.ActionAccepted: &t.Open, actions.ActionStarted: &t.Open, actions.ActionRetrying: &t.Open}[a.State]++
 		if a.AcceptedAt != nil {
 			t.Accepted++
 			t.accept += a.AcceptedAt.Sub(a.RequestedAt).Seconds()
@@ -158,16 +160,16 @@ func (r *reference) actionStats(f entropy.ActionStatsFilter) (all []entropy.Acti
 	for _, t := range sums {
 		t.SuccessRate = mean(float64(t.Succeeded), t.Succeeded+t.Failed+t.Canceled)
 		t.MTTA, t.MTTR = mean(t.accept, t.Accepted), mean(t.repair, t.Resolved)
-		t.Errors = []entropy.ActionErrors{}
+		t.Errors = []analysis.ActionErrors{}
 		for k, n := range t.errors {
-			t.Errors = append(t.Errors, entropy.ActionErrors{Kind: k, N: n})
+			t.Errors = append(t.Errors, analysis.ActionErrors{Kind: k, N: n})
 		}
-		slices.SortFunc(t.Errors, func(a, b entropy.ActionErrors) int {
+		slices.SortFunc(t.Errors, func(a, b analysis.ActionErrors) int {
 			return cmp.Or(-cmp.Compare(a.N, b.N), cmp.Compare(a.Kind, b.Kind))
 		})
 		all = append(all, t.ActionStats)
 	}
-	slices.SortFunc(all, func(a, b entropy.ActionStats) int {
+	slices.SortFunc(all, func(a, b analysis.ActionStats) int {
 		return cmp.Or(cmp.Compare(a.Command, b.Command), cmp.Compare(a.Tenant, b.Tenant))
 	})
 	return all

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
@@ -15,7 +16,7 @@ import (
 const Tolerance = 1e-6
 
 // Filled returns a ledger that has recorded the given observations, in order.
-type Filled func(t *testing.T, obs []entropy.Observation) ledger.Analytics
+type Filled func(t *testing.T, obs []analysis.Observation) ledger.Analytics
 
 // Conformance compares a ledger's query results with those of the reference implementation, over n generated events.
 func Conformance(t *testing.T, n int, filled Filled) {
@@ -51,8 +52,8 @@ func Conformance(t *testing.T, n int, filled Filled) {
 }
 
 // corners returns edge-case events, with extreme latencies and names that need escaping.
-func corners() []entropy.Observation {
-	var all []entropy.Observation
+func corners() []analysis.Observation {
+	var all []analysis.Observation
 	for i, e := range []entropy.Event{
 		{TS: Start, Type: "long", EntityID: "corner:1", Attrs: []byte(`{"latency_ms":1e300}`)},
 		{TS: Start, Type: "negative", EntityID: "corner:1", Attrs: []byte(`{"latency_ms":-5}`)},
@@ -76,8 +77,8 @@ func stepFilters() []ledger.StepFilter {
 	}
 }
 
-func actionFilters() []entropy.ActionStatsFilter {
-	return []entropy.ActionStatsFilter{
+func actionFilters() []analysis.ActionStatsFilter {
+	return []analysis.ActionStatsFilter{
 		{}, {Command: "restart_job"}, {Tenant: "t1"}, {Command: "retry_step", Tenant: "t0"},
 		{From: Start.Add(47 * time.Minute)}, {To: Start.Add(91 * time.Minute)}, {Command: "nothing"},
 	}

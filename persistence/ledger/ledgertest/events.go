@@ -8,15 +8,16 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
-func observe(e entropy.Event) entropy.Observation {
+func observe(e entropy.Event) analysis.Observation {
 	body, err := json.Marshal(&e)
 	if err != nil {
 		panic(err)
 	}
-	return entropy.Observation{Event: e, Body: body, Origin: "test"}
+	return analysis.Observation{Event: e, Body: body, Origin: "test"}
 }
 
 // events tests paging through the ledger with various filters.
@@ -91,8 +92,8 @@ func limits(t *testing.T, l ledger.Analytics) {
 	}
 	steps, err := l.Steps(t.Context(), ledger.StepFilter{Limit: 3})
 	moves, err2 := l.Transitions(t.Context(), ledger.StepFilter{Limit: 3})
-	states, err3 := l.ActionStates(t.Context(), entropy.ActionStatsFilter{Limit: 3})
-	stats, err4 := l.ActionStats(t.Context(), entropy.ActionStatsFilter{Limit: 3})
+	states, err3 := l.ActionStates(t.Context(), analysis.ActionStatsFilter{Limit: 3})
+	stats, err4 := l.ActionStats(t.Context(), analysis.ActionStatsFilter{Limit: 3})
 	if err != nil || err2 != nil || err3 != nil || err4 != nil || len(steps) != 3 || len(moves) != 3 || len(states) != 3 || len(stats) != 3 {
 		t.Errorf("%d steps, %d transitions, %d states, %d statistics: %v %v %v %v", len(steps), len(moves), len(states), len(stats), err, err2, err3, err4)
 	}

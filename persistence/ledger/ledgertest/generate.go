@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // Start is when the stream begins.
@@ -38,8 +40,8 @@ func NewGenerator(seed uint64) *Generator {
 }
 
 // Next returns the next n events.
-func (g *Generator) Next(n int) []entropy.Observation {
-	all := make([]entropy.Observation, 0, n)
+func (g *Generator) Next(n int) []analysis.Observation {
+	all := make([]analysis.Observation, 0, n)
 	for len(all) < n {
 		for len(g.ahead) < 64 {
 			g.begin()
@@ -51,7 +53,7 @@ func (g *Generator) Next(n int) []entropy.Observation {
 			if err != nil {
 				panic(err)
 			}
-			all = append(all, entropy.Observation{Event: d.event, Body: body, Origin: "test"})
+			all = append(all, analysis.Observation{Event: d.event, Body: body, Origin: "test"})
 			if g.chance(0.005) {
 				all = append(all, all[g.r.IntN(len(all))]) // a duplicate
 			}
@@ -141,7 +143,7 @@ func (g *Generator) action() {
 		at = at.Add(time.Duration(g.r.IntN(60_000)) * time.Millisecond)
 	}
 	tags := map[string]string{"tenant": fmt.Sprint("t", g.r.IntN(2))}
-	say := func(typ string, state entropy.ActionState, more string) {
+	say := func(typ string, state actions.ActionState, more string) {
 		g.add(entropy.Event{TS: at, Type: typ, EntityID: "action:" + id, CorrelationID: correlation, Tags: tags, Source: entropy.Source{System: "entropy"},
 			Attrs: fmt.Appendf(nil, `{"action_id":%q,"command":%q,"state":%q%s}`, id, command, state, more)})
 		at = at.Add(time.Duration(g.r.IntN(2000)) * time.Millisecond)
@@ -150,25 +152,25 @@ func (g *Generator) action() {
 	if g.chance(0.1) {
 		dry = `,"dry_run":true`
 	}
-	say(entropy.ActionRequestedType, entropy.ActionRequested, dry)
-	say(entropy.ActionIssuedType, entropy.ActionRequested, dry)
+	say(actions.ActionRequestedType, actions.ActionRequested, dry)
+	say(actions.ActionIssuedType, actions.ActionRequested, dry)
 	if g.chance(0.1) {
-		say(entropy.ActionFailedType, entropy.ActionFailed, `,"reason":"expired"`+dry)
+		say(actions.ActionFailedType, actions.ActionFailed, `,"reason":"expired"`+dry)
 		return
 	}
-	say(entropy.ActionAcceptedType, entropy.ActionAccepted, dry)
-	say(entropy.ActionStartedType, entropy.ActionStarted, dry)
+	say(actions.ActionAcceptedType, actions.ActionAccepted, dry)
+	say(actions.ActionStartedType, actions.ActionStarted, dry)
 	if g.chance(0.3) {
-		say(entropy.ActionRetryingType, entropy.ActionRetrying, `,"kind":"timeout"`+dry)
-		say(entropy.ActionAcceptedType, entropy.ActionAccepted, dry)
+		say(actions.ActionRetryingType, actions.ActionRetrying, `,"kind":"timeout"`+dry)
+		say(actions.ActionAcceptedType, actions.ActionAccepted, dry)
 	}
 	switch x := g.r.Float64(); {
 	case x < 0.6:
-		say(entropy.ActionSucceededType, entropy.ActionSucceeded, dry)
+		say(actions.ActionSucceededType, entropy.ActionSucceeded, dry)
 	case x < 0.8:
-		say(entropy.ActionFailedType, entropy.ActionFailed, `,"reason":"exhausted","kind":"refused"`+dry)
-		say(entropy.ActionEvidenceType, entropy.ActionFailed, `,"kind":"late"`+dry)
+		say(actions.ActionFailedType, actions.ActionFailed, `,"reason":"exhausted","kind":"refused"`+dry)
+		say(actions.ActionEvidenceType, actions.ActionFailed, `,"kind":"late"`+dry)
 	case x < 0.9:
-		say(entropy.ActionCanceledType, entropy.ActionCanceled, dry)
+		say(actions.ActionCanceledType, actions.ActionCanceled, dry)
 	}
 }

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
@@ -16,7 +19,7 @@ type reference struct {
 	deviations map[string][]time.Time
 }
 
-func newReference(obs []entropy.Observation) *reference {
+func newReference(obs []analysis.Observation) *reference {
 	r, seen := &reference{deviations: map[string][]time.Time{}}, map[string]bool{}
 	newest := map[string]time.Time{} // the time of the latest external event, by correlation ID
 	for _, o := range obs {
@@ -29,7 +32,7 @@ func newReference(obs []entropy.Observation) *reference {
 			r.deviations[o.Event.CorrelationID] = append(r.deviations[o.Event.CorrelationID], o.Event.TS)
 		}
 		at, known := newest[o.Event.CorrelationID]
-		if o.Event.Type == entropy.ActionRequestedType && known && !at.After(o.Event.TS) {
+		if o.Event.Type == actions.ActionRequestedType && known && !at.After(o.Event.TS) {
 			r.deviations[o.Event.CorrelationID] = append(r.deviations[o.Event.CorrelationID], at)
 		}
 		if entity, in := counted(&o.Event); entity != "" && in != "" && in == o.Event.CorrelationID && !at.After(o.Event.TS) {
@@ -81,8 +84,8 @@ func (r *reference) steps(f ledger.StepFilter) (all []ledger.Step) {
 			if s.hours[h] == nil {
 				s.hours[h] = map[int]float64{}
 			}
-			s.buckets[entropy.LatencyBucket(d)]++
-			s.hours[h][entropy.LatencyBucket(d)]++
+			s.buckets[core.LatencyBucket(d)]++
+			s.hours[h][core.LatencyBucket(d)]++
 		}
 	}
 	for k, s := range sums {

@@ -7,7 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
@@ -61,7 +62,7 @@ func (l *Ledger) Steps(ctx context.Context, f ledger.StepFilter) ([]ledger.Step,
 // stepSum accumulates the counts of one step, which must be added in hour order.
 type stepSum struct {
 	ledger.Step
-	counts   [entropy.LatencyBuckets]uint64
+	counts   [core.LatencyBuckets]uint64
 	hour     int64
 	window   []ledger.Cell // the current hour's histogram
 	windows  []float64     // the entropies of the hours with enough samples
@@ -135,7 +136,7 @@ func (l *Ledger) Transitions(ctx context.Context, f ledger.StepFilter) ([]ledger
 	return all, err
 }
 
-func ofActions(f entropy.ActionStatsFilter) *ledger.Where {
+func ofActions(f analysis.ActionStatsFilter) *ledger.Where {
 	w := new(ledger.Where)
 	w.And("requested IS NOT NULL")
 	w.Equal("command", f.Command)
@@ -153,7 +154,7 @@ func ofActions(f entropy.ActionStatsFilter) *ledger.Where {
 const triggered = "(SELECT max(d.ts) FROM deviation d WHERE d.correlation = action.correlation AND d.correlation <> '' AND d.ts <= action.requested)"
 
 // ActionStates implements [ledger.Analytics].
-func (l *Ledger) ActionStates(ctx context.Context, f entropy.ActionStatsFilter) ([]ledger.ActionState, error) {
+func (l *Ledger) ActionStates(ctx context.Context, f analysis.ActionStatsFilter) ([]ledger.ActionState, error) {
 	w := ofActions(f)
 	rows, err := l.r.QueryContext(ctx,
 		"SELECT id, command, tenant, correlation, dry_run, state, reason, requested, accepted, iif(terminal, ts, NULL), retries, "+triggered+
@@ -186,7 +187,7 @@ func when(us sql.NullInt64) *time.Time {
 }
 
 // ActionStats implements [ledger.Analytics].
-func (l *Ledger) ActionStats(ctx context.Context, f entropy.ActionStatsFilter) ([]entropy.ActionStats, error) {
+func (l *Ledger) ActionStats(ctx context.Context, f analysis.ActionStatsFilter) ([]analysis.ActionStats, error) {
 	w := ofActions(f)
 	w.And("dry_run = 0")
 	rows, err := l.r.QueryContext(ctx, `SELECT command, tenant, count(*), sum(state = 'succeeded'), sum(state = 'failed'), sum(state = 'canceled'), sum(NOT terminal), sum(retries),
@@ -197,9 +198,9 @@ func (l *Ledger) ActionStats(ctx context.Context, f entropy.ActionStatsFilter) (
 		return nil, l.classify(err)
 	}
 	defer rows.Close() //nolint:errcheck // rows.Err says what matters
-	all := []entropy.ActionStats{}
+	all := []analysis.ActionStats{}
 	for rows.Next() {
-		var s entropy.ActionStats
+		var s analysis.ActionStats
 		var toAccept, toRepair float64
 		if err := rows.Scan(&s.Command, &s.Tenant, &s.Requested, &s.Succeeded, &s.Failed, &s.Canceled,
 			&s.Open, &s.Retries, &s.Accepted, &toAccept, &s.Resolved, &toRepair); err != nil {
@@ -215,7 +216,7 @@ func (l *Ledger) ActionStats(ctx context.Context, f entropy.ActionStatsFilter) (
 }
 
 // addErrors adds the error counts by kind to the given statistics.
-func (l *Ledger) addErrors(ctx context.Context, w *ledger.Where, all []entropy.ActionStats) error {
+func (l *Ledger) addErrors(ctx context.Context, w *ledger.Where, all []analysis.ActionStats) error {
 	rows, err := l.r.QueryContext(ctx, "SELECT command, tenant, kind, sum(n) AS total FROM action JOIN action_error USING (id) WHERE "+w.String()+
 		" GROUP BY command, tenant, kind ORDER BY command, tenant, total DESC, kind", w.Args...)
 	if err != nil {
@@ -224,7 +225,7 @@ func (l *Ledger) addErrors(ctx context.Context, w *ledger.Where, all []entropy.A
 	defer rows.Close() //nolint:errcheck // rows.Err says what matters
 	for rows.Next() {
 		var command, tenant string
-		var e entropy.ActionErrors
+		var e analysis.ActionErrors
 		if err := rows.Scan(&command, &tenant, &e.Kind, &e.N); err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 	"github.com/entropy-fabric/entropy/persistence/ledger/ledgertest"
@@ -15,7 +16,7 @@ import (
 )
 
 // record stores observations in batches of at most 997.
-func record(t *testing.T, l *sqlite.Ledger, obs []entropy.Observation) {
+func record(t *testing.T, l *sqlite.Ledger, obs []analysis.Observation) {
 	t.Helper()
 	for chunk := range slices.Chunk(obs, 997) {
 		if _, _, err := l.Record(ctx, at, chunk, nil); err != nil {
@@ -27,7 +28,7 @@ func record(t *testing.T, l *sqlite.Ledger, obs []entropy.Observation) {
 // proves E-2, E-6, A-8: the embedded ledger's query results match the reference implementation.
 func TestConformance(t *testing.T) {
 	testenv.Integration(t)
-	ledgertest.Conformance(t, 20_000, func(t *testing.T, obs []entropy.Observation) ledger.Analytics {
+	ledgertest.Conformance(t, 20_000, func(t *testing.T, obs []analysis.Observation) ledger.Analytics {
 		l := open(t, filepath.Join(t.TempDir(), "ledger.db"))
 		record(t, l, obs)
 		return l
@@ -35,7 +36,7 @@ func TestConformance(t *testing.T) {
 }
 
 // old creates a ledger in format 1, as written by release 0.1, and fills it with obs.
-func old(t *testing.T, path string, obs []entropy.Observation) {
+func old(t *testing.T, path string, obs []analysis.Observation) {
 	t.Helper()
 	db, err := sql.Open("sqlite3", path)
 	if err != nil {
@@ -69,7 +70,7 @@ func old(t *testing.T, path string, obs []entropy.Observation) {
 func TestMigration(t *testing.T) {
 	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
-	ledgertest.Conformance(t, 13_000, func(t *testing.T, obs []entropy.Observation) ledger.Analytics {
+	ledgertest.Conformance(t, 13_000, func(t *testing.T, obs []analysis.Observation) ledger.Analytics {
 		path := filepath.Join(t.TempDir(), "ledger.db")
 		old(t, path, obs[:11_345])
 		l := open(t, path)

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 )
 
@@ -101,5 +101,5 @@ func (l *Ledger) backfill(ctx context.Context, tx *sql.Tx, at time.Time, m *impo
 	if err := x.run(ctx); err != nil {
 		return c, err
 	}
-	return x.finish(ctx, imports.BackfilledType, &imports.RemovedAttrs{ImportChange: c, By: entropy.PrincipalFrom(ctx).String(), File: m.File}, m.ID)
+	return x.finish(ctx, imports.BackfilledType, &imports.RemovedAttrs{ImportChange: c, By: core.PrincipalFrom(ctx).String(), File: m.File}, m.ID)
 }

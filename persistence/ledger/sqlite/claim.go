@@ -8,14 +8,15 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 )
 
 // comparison describes how an observation differs from the stored event with its ID, or returns "".
-type comparison func(s *stored, o *entropy.Observation) string
+type comparison func(s *stored, o *analysis.Observation) string
 
 func compareAt(at time.Time, ignore imports.Tolerance) comparison {
-	return func(s *stored, o *entropy.Observation) string {
+	return func(s *stored, o *analysis.Observation) string {
 		if s.id != o.Event.ID { // it was recognized by its former ID
 			return ""
 		}
@@ -24,7 +25,7 @@ func compareAt(at time.Time, ignore imports.Tolerance) comparison {
 }
 
 // Differences implements [imports.Recorder].
-func (s *importStore) Differences(ctx context.Context, at time.Time, obs []entropy.Observation) ([]string, error) {
+func (s *importStore) Differences(ctx context.Context, at time.Time, obs []analysis.Observation) ([]string, error) {
 	found, differs := make([]string, len(obs)), compareAt(at, imports.Tolerance{})
 	return found, s.l.write(ctx, func(tx *sql.Tx) error { // the index of IDs belongs to the writer
 		rowOf, err := s.l.ids.seek(ctx, tx, soughtIDs(obs)...)
@@ -41,16 +42,16 @@ func (s *importStore) Differences(ctx context.Context, at time.Time, obs []entro
 
 // insertFor stores the new observations, and records an import as a supplier of them and of the duplicates. If differs is
 // not nil, the import does not become a supplier of the duplicates that differ.
-func (l *Ledger) insertFor(ctx context.Context, tx *sql.Tx, id int64, at time.Time, obs []entropy.Observation,
-	differs comparison) ([]entropy.IngestResult, error) {
+func (l *Ledger) insertFor(ctx context.Context, tx *sql.Tx, id int64, at time.Time, obs []analysis.Observation,
+	differs comparison) ([]analysis.IngestResult, error) {
 	known, rows, err := l.insert(ctx, tx, at, obs)
 	if err != nil {
 		return nil, err
 	}
-	results := make([]entropy.IngestResult, len(obs))
+	results := make([]analysis.IngestResult, len(obs))
 	var added, claimed, foreign imports.Rows
 	for i := range obs {
-		if results[i] = (entropy.IngestResult{ID: obs[i].Event.ID, Status: entropy.IngestDuplicate}); !known[i] {
+		if results[i] = (analysis.IngestResult{ID: obs[i].Event.ID, Status: analysis.IngestDuplicate}); !known[i] {
 			added.Add(rows[i])
 			results[i].Status, rows[i] = entropy.IngestAccepted, 0
 		}
@@ -103,7 +104,7 @@ func eachDuplicate(ctx context.Context, tx *sql.Tx, rows []int64, do func(i int,
 }
 
 // claimUnbatched records that duplicates have arrived outside any import, so that no removal takes them.
-func claimUnbatched(ctx context.Context, tx *sql.Tx, obs []entropy.Observation, known []bool, rows []int64) error {
+func claimUnbatched(ctx context.Context, tx *sql.Tx, obs []analysis.Observation, known []bool, rows []int64) error {
 	var again imports.Rows
 	for i := range known {
 		if known[i] && imports.External(obs[i].Origin) {

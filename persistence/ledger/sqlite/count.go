@@ -5,6 +5,7 @@ import (
 	"database/sql"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
@@ -57,7 +58,7 @@ func (c *counter) loadCases(ctx context.Context, marks []ledger.Mark) error {
 	}
 	for i := range marks {
 		need(marks[i].Case, marks[i].Begins)
-		if a := marks[i].Action; a != nil && a.Type == entropy.ActionRequestedType {
+		if a := marks[i].Action; a != nil && a.Type == actions.ActionRequestedType {
 			need(a.Correlation, false)
 		}
 	}
@@ -98,7 +99,7 @@ func (c *counter) add(ctx context.Context, m *ledger.Mark, e *stored) error {
 // trigger records the time of the event that prompted an action request: the latest with the same correlation ID.
 func (c *counter) trigger(ctx context.Context, a *ledger.ActionMark, ts int64) error {
 	s := c.cases[a.Correlation]
-	if a.Type != entropy.ActionRequestedType || s == nil || s.row == 0 || s.ts > ts {
+	if a.Type != actions.ActionRequestedType || s == nil || s.row == 0 || s.ts > ts {
 		return nil
 	}
 	return c.exec(ctx, addTrigger, a.Correlation, s.ts)
@@ -124,11 +125,11 @@ func (c *counter) action(ctx context.Context, a *ledger.ActionMark, ts int64) er
 	var requested, accepted sql.NullInt64
 	var retries int
 	switch a.Type {
-	case entropy.ActionRequestedType:
+	case actions.ActionRequestedType:
 		requested = sql.NullInt64{Int64: ts, Valid: true}
-	case entropy.ActionAcceptedType:
+	case actions.ActionAcceptedType:
 		accepted = sql.NullInt64{Int64: ts, Valid: true}
-	case entropy.ActionRetryingType:
+	case actions.ActionRetryingType:
 		retries = 1
 	}
 	if a.State == "" {

@@ -7,14 +7,15 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
 // Events returns a page of the events that match f, in row order.
-func (l *Ledger) Events(ctx context.Context, f entropy.LedgerFilter) (entropy.LedgerPage, error) {
+func (l *Ledger) Events(ctx context.Context, f entropy.LedgerFilter) (analysis.LedgerPage, error) {
 	through, err := l.Last(ctx) // rows added after this belong to the next page
 	if err != nil {
-		return entropy.LedgerPage{}, err
+		return analysis.LedgerPage{}, err
 	}
 	page, err := l.copied(ctx, &f, int64(through))
 	if err != nil {
@@ -23,10 +24,10 @@ func (l *Ledger) Events(ctx context.Context, f entropy.LedgerFilter) (entropy.Le
 	if n := len(page.Entries); n == limit(f.Limit) {
 		through = page.Entries[n-1].Row
 	}
-	var facts []entropy.LedgerEntry
+	var facts []analysis.LedgerEntry
 	var unread error
 	err = l.eachFact(ctx, &f, int64(through), func(a fact) bool {
-		var e entropy.LedgerEntry
+		var e analysis.LedgerEntry
 		if e, unread = a.entry(f.Decoded); unread != nil {
 			return false
 		}
@@ -35,7 +36,7 @@ func (l *Ledger) Events(ctx context.Context, f entropy.LedgerFilter) (entropy.Le
 	})
 	if err = cmp.Or(err, unread); len(facts) > 0 && err == nil {
 		facts = append(facts, page.Entries...)
-		slices.SortFunc(facts, func(a, b entropy.LedgerEntry) int { return cmp.Compare(a.Row, b.Row) })
+		slices.SortFunc(facts, func(a, b analysis.LedgerEntry) int { return cmp.Compare(a.Row, b.Row) })
 		page.Entries = facts[:min(len(facts), limit(f.Limit))]
 		page.Next = page.Entries[len(page.Entries)-1].Row
 	}
@@ -44,14 +45,14 @@ func (l *Ledger) Events(ctx context.Context, f entropy.LedgerFilter) (entropy.Le
 
 // Copies is like [Ledger.Events], but omits the events of jobs and the rows after the given one. It never reads the
 // journal, so a filter by time is cheap however many jobs there are.
-func (l *Ledger) Copies(ctx context.Context, f entropy.LedgerFilter, through uint64) (entropy.LedgerPage, error) {
+func (l *Ledger) Copies(ctx context.Context, f entropy.LedgerFilter, through uint64) (analysis.LedgerPage, error) {
 	return l.copied(ctx, &f, int64(through))
 }
 
 // copied returns a page of the events that the ledger stores itself, up to and including the given row. It omits those
 // that are only references to the journal.
-func (l *Ledger) copied(ctx context.Context, f *entropy.LedgerFilter, through int64) (entropy.LedgerPage, error) {
-	page := entropy.LedgerPage{Entries: []entropy.LedgerEntry{}, Next: f.After}
+func (l *Ledger) copied(ctx context.Context, f *entropy.LedgerFilter, through int64) (analysis.LedgerPage, error) {
+	page := analysis.LedgerPage{Entries: []analysis.LedgerEntry{}, Next: f.After}
 	err := l.eachStored(ctx, f, through, func(s *stored) bool {
 		page.Entries, page.Next = append(withRoom(page.Entries, f, uint64(through)), s.entry()), uint64(s.row)
 		return len(page.Entries) < limit(f.Limit)
@@ -60,7 +61,7 @@ func (l *Ledger) copied(ctx context.Context, f *entropy.LedgerFilter, through in
 }
 
 // withRoom preallocates space for the rest of the page once it has 32 entries.
-func withRoom(entries []entropy.LedgerEntry, f *entropy.LedgerFilter, through uint64) []entropy.LedgerEntry {
+func withRoom(entries []analysis.LedgerEntry, f *entropy.LedgerFilter, through uint64) []analysis.LedgerEntry {
 	const long = 32
 	if len(entries) != long {
 		return entries

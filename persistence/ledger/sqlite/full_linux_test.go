@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
@@ -19,7 +20,7 @@ func TestConversionOnAFullDisk(t *testing.T) {
 	dir := leftovers.SmallDisk(t, "4m")
 	const events, room = 300, 96 << 10
 	path, filler := filepath.Join(dir, "ledger.db"), filepath.Join(dir, "filler")
-	var obs []entropy.Observation
+	var obs []analysis.Observation
 	for i := range events {
 		obs = append(obs, observation(fmt.Sprint(i), fmt.Sprint("order:", i), "placed", at))
 	}

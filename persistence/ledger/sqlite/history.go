@@ -14,6 +14,7 @@ import (
 	"github.com/klauspost/compress/s2"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/analysis/recall"
 )
 
@@ -73,7 +74,7 @@ func (l *Ledger) summary(ctx context.Context, before time.Time) (all []recall.En
 		}
 	}
 	all = slices.DeleteFunc(all, func(e recall.Entry) bool {
-		return e.ReceivedAt.Before(before) && e.Series != recall.Series{Kind: recall.Analyzer, Name: entropy.EntropyMuted}
+		return e.ReceivedAt.Before(before) && e.Series != recall.Series{Kind: recall.Analyzer, Name: analysis.EntropyMuted}
 	})
 	return all, through, changed || damaged || len(all) != stored, nil
 }

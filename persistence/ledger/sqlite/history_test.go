@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
@@ -19,7 +19,7 @@ func recordRuns(t *testing.T, l *sqlite.Ledger, received time.Time, ids ...strin
 	t.Helper()
 	for _, id := range ids {
 		o := observation(id, "job:a", "ran", received)
-		if _, _, err := l.Record(ctx, received, []entropy.Observation{o}, nil); err != nil {
+		if _, _, err := l.Record(ctx, received, []analysis.Observation{o}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 	"github.com/entropy-fabric/entropy/internal/analysis/openrows"
 )
@@ -47,7 +48,7 @@ type storedSpec struct {
 func (m *importRow) spec() storedSpec { return storedSpec{&m.ImportSpec, &m.lists} }
 
 // note records the result of one of the import's events. A list of open rows alone replaces nothing.
-func (m *importRow) note(e *entropy.Event, r *entropy.IngestResult) {
+func (m *importRow) note(e *entropy.Event, r *analysis.IngestResult) {
 	if e.Type == openrows.Type {
 		p, _ := openrows.Read(e) // the inbox has checked it
 		if m.lists == nil {
@@ -128,7 +129,7 @@ func setResult(ctx context.Context, tx *sql.Tx, id int64, result analysis.Import
 // BeginImport implements [analysis.ImportService].
 func (s *importStore) BeginImport(ctx context.Context, spec analysis.ImportSpec) (analysis.Import, error) {
 	spec.Overwrite = spec.Overwrite || spec.Replaces != 0
-	m := analysis.Import{ImportSpec: spec, By: entropy.PrincipalFrom(ctx).String(), StartedAt: s.now().UTC()}
+	m := analysis.Import{ImportSpec: spec, By: core.PrincipalFrom(ctx).String(), StartedAt: s.now().UTC()}
 	err := s.l.transact(ctx, func(tx *sql.Tx) error {
 		if spec.Replaces != 0 {
 			if _, err := readRemovable(ctx, tx, spec.Replaces); err != nil {
@@ -155,8 +156,8 @@ func (s *importStore) Imports(ctx context.Context, before int64) ([]analysis.Imp
 }
 
 // RecordImport implements [imports.Recorder].
-func (s *importStore) RecordImport(ctx context.Context, id int64, at time.Time, obs []entropy.Observation,
-	dead []entropy.DeadItem) (results []entropy.IngestResult, letters []int64, err error) {
+func (s *importStore) RecordImport(ctx context.Context, id int64, at time.Time, obs []analysis.Observation,
+	dead []analysis.DeadItem) (results []analysis.IngestResult, letters []int64, err error) {
 	err = s.l.write(ctx, func(tx *sql.Tx) error {
 		m, err := readImport(ctx, tx, noCounts, id)
 		switch {
@@ -166,7 +167,7 @@ func (s *importStore) RecordImport(ctx context.Context, id int64, at time.Time, 
 			return entropy.Errorf(entropy.CodeConflict, "import %d is already finished", id)
 		case m.staged():
 			for i := range obs {
-				results = append(results, entropy.IngestResult{ID: obs[i].Event.ID, Status: entropy.IngestAccepted})
+				results = append(results, analysis.IngestResult{ID: obs[i].Event.ID, Status: entropy.IngestAccepted})
 			}
 			err = newChunk(id, obs, dead).stage(ctx, tx, id)
 		default:

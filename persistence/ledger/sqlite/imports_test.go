@@ -37,16 +37,16 @@ func importerAt(t *testing.T, path string) *importer {
 }
 
 // orders returns the events numbered [from, to) of cases with seven steps, with their times shifted.
-func orders(from, to int, shift time.Duration) (obs []entropy.Observation) {
+func orders(from, to int, shift time.Duration) (obs []analysis.Observation) {
 	for i := from; i < to; i++ {
 		e := entropy.Event{ID: fmt.Sprint("e", i), EntityID: "order:all", Type: fmt.Sprint("order.step", i%7), CorrelationID: fmt.Sprint("order:", i/7),
 			TS: at.Add(time.Duration(i-2000)*10*time.Minute + shift), Source: entropy.Source{System: "shop"}, Attrs: fmt.Appendf(nil, `{"latency_ms":%d}`, i)}
-		obs = append(obs, entropy.Observation{Event: e, Body: []byte(asJSON(e)), Origin: "http:admin"})
+		obs = append(obs, analysis.Observation{Event: e, Body: []byte(asJSON(e)), Origin: "http:admin"})
 	}
 	return obs
 }
 
-func (m *importer) send(spec analysis.ImportSpec, obs []entropy.Observation, dead ...entropy.DeadItem) (int64, []entropy.IngestResult) {
+func (m *importer) send(spec analysis.ImportSpec, obs []analysis.Observation, dead ...analysis.DeadItem) (int64, []analysis.IngestResult) {
 	m.t.Helper()
 	begun, err := m.BeginImport(ctx, spec)
 	succeed(m.t, err)
@@ -57,7 +57,7 @@ func (m *importer) send(spec analysis.ImportSpec, obs []entropy.Observation, dea
 	return begun.ID, results
 }
 
-func (m *importer) add(spec analysis.ImportSpec, obs []entropy.Observation, dead ...entropy.DeadItem) int64 {
+func (m *importer) add(spec analysis.ImportSpec, obs []analysis.Observation, dead ...analysis.DeadItem) int64 {
 	m.t.Helper()
 	id, _ := m.send(spec, obs, dead...)
 	c, err := m.FinishImport(ctx, id)
@@ -97,7 +97,7 @@ func (m *importer) contents() map[string]string {
 }
 
 // holds checks that the ledger is intact, and equals one that has received only obs.
-func (m *importer) holds(obs []entropy.Observation) {
+func (m *importer) holds(obs []analysis.Observation) {
 	m.t.Helper()
 	right := newImporter(m.t)
 	record(m.t, right.l, obs)
@@ -169,7 +169,7 @@ func TestFailedReplacementChangesNothing(t *testing.T) {
 	spec := analysis.ImportSpec{Replaces: m.add(file("a"), orders(0, 50, 0))}
 	interrupted, _ := m.send(spec, orders(0, 20, time.Hour))
 	empty, _ := m.send(spec, nil)
-	bad, _ := m.send(spec, orders(40, 60, time.Hour), entropy.DeadItem{Raw: "?"})
+	bad, _ := m.send(spec, orders(40, 60, time.Hour), analysis.DeadItem{Raw: "?"})
 	cut, _ := m.send(analysis.ImportSpec{File: "-", Replaces: spec.Replaces}, orders(0, 49, time.Hour))
 	unrelated, _ := m.send(spec, orders(100, 200, 0))
 	for _, id := range []int64{empty, bad, cut, unrelated} {
@@ -189,8 +189,8 @@ func TestFailedReplacementChangesNothing(t *testing.T) {
 
 func TestRemovalTakesDeadLetters(t *testing.T) {
 	m := newImporter(t)
-	id := m.add(file("a"), nil, entropy.DeadItem{Raw: "revived"}, entropy.DeadItem{Raw: "own"}, entropy.DeadItem{Raw: "shared"})
-	_, _, err := m.l.Record(ctx, at, nil, []entropy.DeadItem{{Raw: "shared"}})
+	id := m.add(file("a"), nil, analysis.DeadItem{Raw: "revived"}, analysis.DeadItem{Raw: "own"}, analysis.DeadItem{Raw: "shared"})
+	_, _, err := m.l.Record(ctx, at, nil, []analysis.DeadItem{{Raw: "shared"}})
 	succeed(t, err)
 	_, err = m.l.Revive(ctx, at, 1, &orders(0, 1, 0)[0])
 	succeed(t, err)

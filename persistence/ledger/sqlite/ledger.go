@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
@@ -56,7 +57,7 @@ func (l *Ledger) withWriter(f func(*sql.DB) error) error {
 
 // Record stores events and dead letters (inputs that could not be converted to events) in one transaction. It returns
 // which events were duplicates, and the IDs of the dead letters.
-func (l *Ledger) Record(ctx context.Context, at time.Time, obs []entropy.Observation, dead []entropy.DeadItem) (known []bool, ids []int64, err error) {
+func (l *Ledger) Record(ctx context.Context, at time.Time, obs []analysis.Observation, dead []analysis.DeadItem) (known []bool, ids []int64, err error) {
 	err = l.write(ctx, func(tx *sql.Tx) error {
 		if ids, err = storeDeadLetters(ctx, tx, unbatched, at, dead); err != nil { // do this first, since too many dead letters fail the call
 			return err
@@ -74,7 +75,7 @@ func (l *Ledger) Record(ctx context.Context, at time.Time, obs []entropy.Observa
 const MaxDeadItems = 100_000
 
 // storeDeadLetters stores a supplier's dead letters and returns their IDs. A duplicate updates the existing row.
-func storeDeadLetters(ctx context.Context, tx *sql.Tx, by int64, at time.Time, dead []entropy.DeadItem) (ids []int64, err error) {
+func storeDeadLetters(ctx context.Context, tx *sql.Tx, by int64, at time.Time, dead []analysis.DeadItem) (ids []int64, err error) {
 	if len(dead) == 0 {
 		return nil, nil
 	}
@@ -109,7 +110,7 @@ func storeDeadLetters(ctx context.Context, tx *sql.Tx, by int64, at time.Time, d
 }
 
 // insert stores and counts the new observations. It reports which were duplicates, and returns the row of each.
-func (l *Ledger) insert(ctx context.Context, tx *sql.Tx, at time.Time, obs []entropy.Observation) (known []bool, rows []int64, err error) {
+func (l *Ledger) insert(ctx context.Context, tx *sql.Tx, at time.Time, obs []analysis.Observation) (known []bool, rows []int64, err error) {
 	if len(obs) == 0 {
 		return nil, nil, nil
 	}
@@ -147,7 +148,7 @@ func (l *Ledger) insert(ctx context.Context, tx *sql.Tx, at time.Time, obs []ent
 
 // admit reports which observations are duplicates, and returns the row of each. It registers the IDs of the new ones,
 // numbering them from row.
-func (l *Ledger) admit(ctx context.Context, tx *sql.Tx, obs []entropy.Observation, row int64) (known []bool, rows []int64, err error) {
+func (l *Ledger) admit(ctx context.Context, tx *sql.Tx, obs []analysis.Observation, row int64) (known []bool, rows []int64, err error) {
 	for i := range obs {
 		if !skim.Valid(obs[i].Body) {
 			return nil, nil, fmt.Errorf("event %s is not JSON", obs[i].Event.ID)
@@ -175,7 +176,7 @@ func (l *Ledger) admit(ctx context.Context, tx *sql.Tx, obs []entropy.Observatio
 }
 
 // soughtIDs returns the IDs under which the observations may be stored.
-func soughtIDs(obs []entropy.Observation) []string {
+func soughtIDs(obs []analysis.Observation) []string {
 	sought := make([]string, 0, len(obs))
 	for i := range obs {
 		if sought = append(sought, obs[i].Event.ID); obs[i].Formerly != "" {
@@ -188,7 +189,7 @@ func soughtIDs(obs []entropy.Observation) []string {
 // formerly returns the row at which an earlier release imported o under the ID o.Formerly, or 0. The argument taken is the
 // row of the event with that ID, or 0. An old event matches only one observation; others with the same old ID count as
 // new.
-func (l *Ledger) formerly(ctx context.Context, tx *sql.Tx, o *entropy.Observation, taken int64) (row int64, err error) {
+func (l *Ledger) formerly(ctx context.Context, tx *sql.Tx, o *analysis.Observation, taken int64) (row int64, err error) {
 	if taken != 0 {
 		r, err := tx.ExecContext(ctx, "INSERT INTO formerly (old, id) VALUES (?, ?) ON CONFLICT DO NOTHING", o.Formerly, o.Event.ID)
 		if err != nil {
@@ -254,13 +255,13 @@ func (l *Ledger) Relay(ctx context.Context, at time.Time, events []entropy.Event
 
 // relayOthers stores copies of journal events.
 func (l *Ledger) relayOthers(ctx context.Context, tx *sql.Tx, at time.Time, events []entropy.Event, _ uint64) error {
-	obs := make([]entropy.Observation, len(events))
+	obs := make([]analysis.Observation, len(events))
 	for i := range events {
 		body, err := json.Marshal(&events[i])
 		if err != nil {
 			return fmt.Errorf("encode event %s: %w", events[i].ID, err)
 		}
-		obs[i] = entropy.Observation{Event: events[i], Body: body, Origin: Origin}
+		obs[i] = analysis.Observation{Event: events[i], Body: body, Origin: Origin}
 	}
 	_, _, err := l.insert(ctx, tx, at, obs)
 	return err
@@ -283,7 +284,7 @@ func limit(n int) int {
 }
 
 // DeadItems returns up to n dead letters with IDs greater than after, oldest first.
-func (l *Ledger) DeadItems(ctx context.Context, after int64, n int) ([]entropy.DeadItem, error) {
+func (l *Ledger) DeadItems(ctx context.Context, after int64, n int) ([]analysis.DeadItem, error) {
 	return l.dead(ctx, "id > ? ORDER BY id LIMIT ?", after, limit(n))
 }
 
@@ -294,13 +295,13 @@ func (l *Ledger) CountDead(ctx context.Context) (n int64, err error) {
 }
 
 // DeadItem returns the dead letter with the given ID, or CodeNotFound.
-func (l *Ledger) DeadItem(ctx context.Context, id int64) (entropy.DeadItem, error) {
+func (l *Ledger) DeadItem(ctx context.Context, id int64) (analysis.DeadItem, error) {
 	all, err := l.dead(ctx, "id = ?", id)
 	if err == nil && len(all) == 0 {
 		err = noLetter(id)
 	}
 	if err != nil {
-		return entropy.DeadItem{}, err
+		return analysis.DeadItem{}, err
 	}
 	return all[0], nil
 }
@@ -309,15 +310,15 @@ func noLetter(id int64) error {
 	return entropy.Errorf(entropy.CodeNotFound, "dead letter %d not found", id).WithHint("list them with: entropy ledger dead ls")
 }
 
-func (l *Ledger) dead(ctx context.Context, where string, args ...any) ([]entropy.DeadItem, error) {
+func (l *Ledger) dead(ctx context.Context, where string, args ...any) ([]analysis.DeadItem, error) {
 	rows, err := l.r.QueryContext(ctx, "SELECT id, received_at, origin, reason, raw, times, equal FROM dead_letter WHERE "+where, args...)
 	if err != nil {
 		return nil, l.classify(err)
 	}
 	defer rows.Close() //nolint:errcheck // rows.Err says what matters
-	all := []entropy.DeadItem{}
+	all := []analysis.DeadItem{}
 	for rows.Next() {
-		var d entropy.DeadItem
+		var d analysis.DeadItem
 		var at int64
 		var raw []byte
 		if err := rows.Scan(&d.ID, &at, &d.Origin, &d.Reason, &raw, &d.Times, &d.Equal); err != nil {
@@ -331,7 +332,7 @@ func (l *Ledger) dead(ctx context.Context, where string, args ...any) ([]entropy
 
 // Revive deletes a dead letter and records obs in its place, unless obs is nil. It reports whether obs was a
 // duplicate, and returns CodeNotFound if there is no such dead letter.
-func (l *Ledger) Revive(ctx context.Context, at time.Time, id int64, obs *entropy.Observation) (known bool, err error) {
+func (l *Ledger) Revive(ctx context.Context, at time.Time, id int64, obs *analysis.Observation) (known bool, err error) {
 	err = l.write(ctx, func(tx *sql.Tx) error {
 		r, err := tx.ExecContext(ctx, "DELETE FROM dead_letter WHERE id = ?", id)
 		if err != nil {
@@ -351,11 +352,11 @@ func (l *Ledger) Revive(ctx context.Context, at time.Time, id int64, obs *entrop
 			suppliers = []int64{unbatched}
 		}
 		for _, by := range suppliers {
-			results, err := l.insertFor(ctx, tx, by, at, []entropy.Observation{*obs}, nil)
+			results, err := l.insertFor(ctx, tx, by, at, []analysis.Observation{*obs}, nil)
 			if err != nil {
 				return err
 			}
-			known = known && results[0].Status == entropy.IngestDuplicate
+			known = known && results[0].Status == analysis.IngestDuplicate
 		}
 		return nil
 	})

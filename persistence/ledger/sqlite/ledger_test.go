@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
@@ -36,13 +37,13 @@ func open(t *testing.T, path string) *sqlite.Ledger {
 	return l
 }
 
-func observation(id, entity, typ string, ts time.Time) entropy.Observation {
+func observation(id, entity, typ string, ts time.Time) analysis.Observation {
 	e := entropy.Event{ID: id, EntityID: entity, Type: typ, TS: ts}
 	body, err := json.Marshal(e)
 	if err != nil {
 		panic(err)
 	}
-	return entropy.Observation{Event: e, Body: body, Origin: "test"}
+	return analysis.Observation{Event: e, Body: body, Origin: "test"}
 }
 
 func rows(t *testing.T, l *sqlite.Ledger, f entropy.LedgerFilter) (ids []string) {
@@ -65,8 +66,8 @@ func rows(t *testing.T, l *sqlite.Ledger, f entropy.LedgerFilter) (ids []string)
 func TestRecord(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "ledger.db")
 	l := open(t, path)
-	obs := []entropy.Observation{observation("a", "k:1", "x", at), observation("b", "k:2", "y", at.Add(time.Hour)), observation("a", "k:1", "x", at)}
-	known, ids, err := l.Record(ctx, at, obs, []entropy.DeadItem{{Origin: "o", Reason: "r", Raw: "\xff{"}})
+	obs := []analysis.Observation{observation("a", "k:1", "x", at), observation("b", "k:2", "y", at.Add(time.Hour)), observation("a", "k:1", "x", at)}
+	known, ids, err := l.Record(ctx, at, obs, []analysis.DeadItem{{Origin: "o", Reason: "r", Raw: "\xff{"}})
 	if err != nil || !slices.Equal(known, []bool{false, false, true}) || len(ids) != 1 {
 		t.Fatal(known, ids, err)
 	}
@@ -93,7 +94,7 @@ func TestRecord(t *testing.T) {
 	if d, err := l.DeadItem(ctx, ids[0]); err != nil || d.Raw != "\xff{" || d.Reason != "r" {
 		t.Errorf("%+v %v", d, err)
 	}
-	_, again, err := l.Record(ctx, at, nil, []entropy.DeadItem{{Origin: "p", Reason: "s", Raw: "\xff{"}})
+	_, again, err := l.Record(ctx, at, nil, []analysis.DeadItem{{Origin: "p", Reason: "s", Raw: "\xff{"}})
 	if err != nil || !slices.Equal(again, ids) {
 		t.Fatal("what came again is another dead letter", again, err)
 	}
@@ -110,7 +111,7 @@ func TestFormerly(t *testing.T) {
 		t.Helper()
 		o := observation(id, "order:1", "a", at)
 		o.Formerly = formerly
-		known, _, err := l.Record(ctx, at, []entropy.Observation{o}, nil)
+		known, _, err := l.Record(ctx, at, []analysis.Observation{o}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -131,7 +132,7 @@ func TestFormerly(t *testing.T) {
 	if yes, err := l.Named(ctx); err != nil || !yes || len(rows(t, l, entropy.LedgerFilter{})) != 3 {
 		t.Error(yes, err, rows(t, l, entropy.LedgerFilter{}))
 	}
-	dead := []entropy.DeadItem{{Raw: "x"}, {Raw: "x", Equal: 1}, {Raw: "x"}}
+	dead := []analysis.DeadItem{{Raw: "x"}, {Raw: "x", Equal: 1}, {Raw: "x"}}
 	if _, ids, err := l.Record(ctx, at, nil, dead); err != nil || ids[0] == ids[1] || ids[0] != ids[2] {
 		t.Error(ids, err)
 	}
@@ -143,11 +144,11 @@ func TestFormerly(t *testing.T) {
 // proves E-1: Revive records the event and deletes its dead letter in one transaction.
 func TestRevive(t *testing.T) {
 	l := open(t, filepath.Join(t.TempDir(), "ledger.db"))
-	_, ids, err := l.Record(ctx, at, nil, []entropy.DeadItem{{Raw: "1"}, {Raw: "2"}})
+	_, ids, err := l.Record(ctx, at, nil, []analysis.DeadItem{{Raw: "1"}, {Raw: "2"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	bad := entropy.Observation{Event: entropy.Event{ID: "bad"}, Body: json.RawMessage("{")} // the ledger refuses it
+	bad := analysis.Observation{Event: entropy.Event{ID: "bad"}, Body: json.RawMessage("{")} // the ledger refuses it
 	if _, err := l.Revive(ctx, at, ids[0], &bad); err == nil {
 		t.Fatal("an event that is not JSON was taken")
 	}
@@ -202,7 +203,7 @@ func TestConcurrent(t *testing.T) {
 	for g := range 8 {
 		wg.Go(func() {
 			for i := range 25 {
-				known, _, err := l.Record(ctx, at, []entropy.Observation{observation(fmt.Sprintf("own-%d-%d", g, i), "k:1", "x", at), observation(fmt.Sprintf("all-%d", i), "k:2", "x", at)}, nil)
+				known, _, err := l.Record(ctx, at, []analysis.Observation{observation(fmt.Sprintf("own-%d-%d", g, i), "k:1", "x", at), observation(fmt.Sprintf("all-%d", i), "k:2", "x", at)}, nil)
 				if err != nil {
 					t.Error(err)
 					return

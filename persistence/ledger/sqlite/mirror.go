@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
@@ -82,7 +83,7 @@ func (l *Ledger) copiedRows(ctx context.Context, after, through uint64, limit, b
 	var all []ledger.Row
 	requests := map[int]stored{} // action requests, by index in all
 	if err := l.eachStored(ctx, &entropy.LedgerFilter{After: after}, int64(through), func(s *stored) bool {
-		if s.typ == entropy.ActionRequestedType {
+		if s.typ == actions.ActionRequestedType {
 			requests[len(all)] = *s
 		}
 		all, bytes = append(all, ledger.Row{LedgerEntry: s.entry(), Prev: s.prev}), bytes-len(s.body)

@@ -8,14 +8,14 @@ import (
 	"net/url"
 	"os"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // Newest reads the values by which two copies of a ledger are compared, without modifying the file at path. It returns
 // the highest row number, and the last event of one pack (a database row that holds many events). That is the pack that
 // ends at the given row, or the newest pack if row is 0. Both results are zero if the file is missing or its format
 // predates packs. If the event was removed with its import, only its row and time of receipt are returned.
-func Newest(ctx context.Context, path string, row uint64) (rows uint64, event entropy.LedgerEntry, err error) {
+func Newest(ctx context.Context, path string, row uint64) (rows uint64, event analysis.LedgerEntry, err error) {
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return 0, event, nil
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
@@ -27,7 +28,7 @@ type stored struct {
 	body []byte
 }
 
-func storedOf(o *entropy.Observation, row int64, at time.Time) stored {
+func storedOf(o *analysis.Observation, row int64, at time.Time) stored {
 	e := &o.Event
 	return stored{row: row, ts: e.TS.UnixMicro(), received: at.UnixMicro(),
 		id: e.ID, entity: e.EntityID, typ: e.Type, correlation: e.CorrelationID, origin: o.Origin, body: o.Body}
@@ -42,8 +43,8 @@ func (s *stored) event() *entropy.Event {
 	return e
 }
 
-func (s *stored) entry() entropy.LedgerEntry {
-	return entropy.LedgerEntry{Row: uint64(s.row), ReceivedAt: time.UnixMicro(s.received).UTC(), Origin: s.origin, Event: bytes.Clone(s.body)}
+func (s *stored) entry() analysis.LedgerEntry {
+	return analysis.LedgerEntry{Row: uint64(s.row), ReceivedAt: time.UnixMicro(s.received).UTC(), Origin: s.origin, Event: bytes.Clone(s.body)}
 }
 
 // appendHead encodes the event's head as five varints and six strings.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 	"github.com/entropy-fabric/entropy/persistence/ledger/ledgertest"
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
@@ -39,7 +40,7 @@ func TestIDsAreKnown(t *testing.T) {
 	chance := rand.New(rand.NewPCG(1, 1))
 	var there []string
 	for round := range 300 {
-		obs := make([]entropy.Observation, 1+chance.IntN(8))
+		obs := make([]analysis.Observation, 1+chance.IntN(8))
 		for i := range obs {
 			obs[i] = observation(fmt.Sprint(chance.IntN(400)), fmt.Sprint("k:", chance.IntN(5)), "x.y", at)
 		}
@@ -160,7 +161,7 @@ func TestDamagedPacks(t *testing.T) {
 	} {
 		path := filepath.Join(t.TempDir(), "ledger.db")
 		l := open(t, path)
-		record(t, l, []entropy.Observation{observation("a", "k:1", "x", at)})
+		record(t, l, []analysis.Observation{observation("a", "k:1", "x", at)})
 		_, _, err := l.Prune(ctx, sqlite.Retention{})
 		succeed(t, err)
 		if change(t, path, damage); sqlite.Verify(ctx, path) == nil {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 	"github.com/entropy-fabric/entropy/persistence/ledger/ledgertest"
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
@@ -109,7 +110,7 @@ func TestPruneCounts(t *testing.T) {
 	if d := ledgertest.Differ(left, moves); err != nil || d != "" {
 		t.Error(d, err)
 	}
-	states, err := l.ActionStates(ctx, entropy.ActionStatsFilter{Limit: ledger.MaxSteps})
+	states, err := l.ActionStates(ctx, analysis.ActionStatsFilter{Limit: ledger.MaxSteps})
 	if err != nil || len(states) == 0 {
 		t.Fatal(len(states), err)
 	}
@@ -136,7 +137,7 @@ func TestRoomOfOldEvents(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := open(t, path)
-	obs := make([]entropy.Observation, 4000)
+	obs := make([]analysis.Observation, 4000)
 	for i := range obs {
 		obs[i] = observation(fmt.Sprint("e", i), "disk:"+strings.Repeat("x", 1000), "disk.full", at)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
@@ -27,7 +28,7 @@ type Facts interface {
 }
 
 // Origin is the origin recorded for events from the journal.
-const Origin = entropy.OriginJournal
+const Origin = analysis.OriginJournal
 
 // jobTypes is the type prefix of the events that are stored as references.
 const jobTypes = entropy.KindJob + "."
@@ -190,8 +191,8 @@ type fact struct {
 	event    *entropy.Event
 }
 
-func (a *fact) entry(decoded bool) (e entropy.LedgerEntry, err error) {
-	e = entropy.LedgerEntry{Row: uint64(a.row), ReceivedAt: a.received, Origin: Origin}
+func (a *fact) entry(decoded bool) (e analysis.LedgerEntry, err error) {
+	e = analysis.LedgerEntry{Row: uint64(a.row), ReceivedAt: a.received, Origin: Origin}
 	if decoded {
 		e.Decoded = a.event
 		return e, nil

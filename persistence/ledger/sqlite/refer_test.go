@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
@@ -60,7 +62,7 @@ func (f *facts) happen(entity, typ string) {
 func (f *facts) some(rng *rand.Rand, n int) {
 	for range n {
 		id := rng.IntN(12)
-		steps := []string{entropy.JobSubmitted, entropy.JobAssigned, entropy.JobStarted, entropy.JobSucceeded}
+		steps := []string{entropy.JobSubmitted, entropy.JobAssigned, jobs.JobStarted, entropy.JobSucceeded}
 		step := 0
 		for i := range f.events {
 			if f.events[i].EntityID == fmt.Sprint("job:", len(f.events)/60, "-", id) {
@@ -100,7 +102,7 @@ func answers(t *testing.T, l *sqlite.Ledger, limit int) map[string]any {
 		"types": {Types: []string{"worker.", entropy.JobSucceeded}}, "jobs": {Types: []string{"job."}}, "correlation": {CorrelationID: "cjob:1-2"},
 		"time": {From: at.Add(time.Hour), To: at.Add(2 * time.Hour)}, "outside": {Types: []string{"x"}},
 	} {
-		var entries []entropy.LedgerEntry
+		var entries []analysis.LedgerEntry
 		for f.Limit = limit; ; {
 			page, err := l.Events(ctx, f)
 			if err != nil {
@@ -146,7 +148,7 @@ func TestReferringAnswersAsCopying(t *testing.T) {
 		for i := range 8 {
 			f.some(rng, 5+rng.IntN(30))
 			piece := 1 + rng.IntN(20)
-			obs := []entropy.Observation{observation(fmt.Sprint("o", i), "k:1", "x", at)}
+			obs := []analysis.Observation{observation(fmt.Sprint("o", i), "k:1", "x", at)}
 			for _, l := range []*sqlite.Ledger{copying, referring} {
 				relay(t, l, f, piece)
 				if _, _, err := l.Record(ctx, at, obs, nil); err != nil {

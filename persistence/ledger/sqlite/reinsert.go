@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // An adoption accepts what the analyzer has read before it. When a rewind stores events again, each adoption therefore goes
@@ -20,8 +20,8 @@ const newRow = math.MaxInt64
 type stagedQueue struct {
 	id, seq   int64
 	suppliers []int64
-	obs       []entropy.Observation // the rest of the current chunk
-	rows      []int64               // their former rows
+	obs       []analysis.Observation // the rest of the current chunk
+	rows      []int64                // their former rows
 }
 
 // storeStaged stores the records that are staged under an import, the requeued events, and the adoptions between them.

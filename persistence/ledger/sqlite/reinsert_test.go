@@ -15,12 +15,12 @@ import (
 func TestAdoptionsKeepTheirPlace(t *testing.T) {
 	m := newImporter(t)
 	adopt := func(id, entity string) {
-		e := entropy.Event{ID: id, EntityID: entity, Type: entropy.EntropyAdopted, TS: at, Source: entropy.Source{System: "entropy"}}
-		record(t, m.l, []entropy.Observation{{Event: e, Body: []byte(asJSON(e)), Origin: "analyzer"}})
+		e := entropy.Event{ID: id, EntityID: entity, Type: analysis.EntropyAdopted, TS: at, Source: entropy.Source{System: "entropy"}}
+		record(t, m.l, []analysis.Observation{{Event: e, Body: []byte(asJSON(e)), Origin: "analyzer"}})
 	}
 	want := func(order string) {
 		t.Helper()
-		page, err := m.l.Events(ctx, entropy.LedgerFilter{Types: []string{"order.", entropy.EntropyAdopted}, Limit: 100})
+		page, err := m.l.Events(ctx, entropy.LedgerFilter{Types: []string{"order.", analysis.EntropyAdopted}, Limit: 100})
 		succeed(t, err)
 		var ids []string
 		for _, entry := range page.Entries {

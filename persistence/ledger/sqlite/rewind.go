@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 )
 
@@ -40,7 +41,7 @@ func (l *Ledger) rewind(ctx context.Context, tx *sql.Tx, at time.Time, old, fres
 	}
 	x := l.newExtraction(tx, at)
 	plan := x.plan
-	audit := imports.RemovedAttrs{By: entropy.PrincipalFrom(ctx).String(), File: cmp.Or(old, fresh).File}
+	audit := imports.RemovedAttrs{By: core.PrincipalFrom(ctx).String(), File: cmp.Or(old, fresh).File}
 	if fresh != nil {
 		audit.ReplacedBy, plan.merges = fresh.ID, old == nil
 		if err := plan.addOverwritten(ctx, tx, &l.ids, fresh.ID, compareAt(at, imports.Tolerance{Source: fresh.DefaultSource})); err != nil {
@@ -82,11 +83,11 @@ func (x *extraction) finish(ctx context.Context, typ string, audit *imports.Remo
 
 // recordOwn completes and stores the events of a rewind.
 func (l *Ledger) recordOwn(ctx context.Context, tx *sql.Tx, at time.Time, events []entropy.Event) error {
-	obs := make([]entropy.Observation, len(events))
+	obs := make([]analysis.Observation, len(events))
 	for i := range events {
 		e := &events[i]
-		e.ID, e.TS, e.Source, e.Schema = entropy.NewID(), at, entropy.Source{System: "entropy"}, entropy.EntropySchema
-		obs[i] = entropy.Observation{Event: *e, Body: []byte(jsonText(e)), Origin: imports.Origin}
+		e.ID, e.TS, e.Source, e.Schema = entropy.NewID(), at, entropy.Source{System: "entropy"}, analysis.EntropySchema
+		obs[i] = analysis.Observation{Event: *e, Body: []byte(jsonText(e)), Origin: imports.Origin}
 	}
 	_, _, err := l.insert(ctx, tx, at, obs)
 	return err
@@ -191,6 +192,6 @@ func (p *rewindPlan) takes(s *stored) bool {
 // movesAdoption reports whether s is an adoption that moves with the events that it accepted. It does not if those
 // change, because they may then show an anomaly that the user has never seen.
 func (p *rewindPlan) movesAdoption(s *stored) bool {
-	return p.moves && s.row >= p.from && s.origin == "analyzer" && s.typ == entropy.EntropyAdopted &&
+	return p.moves && s.row >= p.from && s.origin == "analyzer" && s.typ == analysis.EntropyAdopted &&
 		!p.changed[s.entity] && (p.scope[s.entity] || p.scope[imports.KindOf(s.entity)])
 }

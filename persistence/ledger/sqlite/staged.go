@@ -7,13 +7,13 @@ import (
 	"errors"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // chunk holds records that wait in the table staged: a request of a replacement, or events that a rewind stores again.
 type chunk struct {
 	Suppliers []int64
-	Dead      []entropy.DeadItem
+	Dead      []analysis.DeadItem
 	Formerly  map[string]string // the events' former IDs, by ID
 
 	events []stored
@@ -26,7 +26,7 @@ const (
 	superseded = -2 // the replacement has these events too, so they only pass their suppliers on, as duplicates
 )
 
-func newChunk(id int64, obs []entropy.Observation, dead []entropy.DeadItem) *chunk {
+func newChunk(id int64, obs []analysis.Observation, dead []analysis.DeadItem) *chunk {
 	c := &chunk{Suppliers: []int64{id}, Dead: dead, Formerly: map[string]string{}}
 	for i := range obs {
 		if c.events = append(c.events, storedOf(&obs[i], 0, time.Time{})); obs[i].Formerly != "" {
@@ -36,11 +36,11 @@ func newChunk(id int64, obs []entropy.Observation, dead []entropy.DeadItem) *chu
 	return c
 }
 
-func (c *chunk) observations() []entropy.Observation {
-	obs := make([]entropy.Observation, len(c.events))
+func (c *chunk) observations() []analysis.Observation {
+	obs := make([]analysis.Observation, len(c.events))
 	for i := range obs {
 		s := &c.events[i]
-		obs[i] = entropy.Observation{Event: *s.event(), Body: s.body, Origin: s.origin, Formerly: c.Formerly[s.id]}
+		obs[i] = analysis.Observation{Event: *s.event(), Body: s.body, Origin: s.origin, Formerly: c.Formerly[s.id]}
 	}
 	return obs
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
@@ -19,8 +20,8 @@ func TestVerifyFindsFlippedBits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := entropy.Observation{Event: entropy.Event{ID: "first", TS: time.Unix(1_800_000_000, 0), EntityID: "a:1", Type: "t"}, Body: []byte(`{"price":1234}`), Origin: "shop"}
-	if _, _, err := l.Record(t.Context(), o.Event.TS, []entropy.Observation{o}, nil); err != nil {
+	o := analysis.Observation{Event: entropy.Event{ID: "first", TS: time.Unix(1_800_000_000, 0), EntityID: "a:1", Type: "t"}, Body: []byte(`{"price":1234}`), Origin: "shop"}
+	if _, _, err := l.Record(t.Context(), o.Event.TS, []analysis.Observation{o}, nil); err != nil {
 		t.Fatal(err)
 	}
 	l.Close()

@@ -20,6 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/rsh"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/step"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -65,7 +66,7 @@ type Job struct {
 }
 
 // Prepare creates the commands and the variables of a batch job, and may add notes to c. Its errors are the worker's fault.
-func Prepare(conf Config, c *entropy.Completion) (*Job, error) {
+func Prepare(conf Config, c *jobs.Completion) (*Job, error) {
 	j := &Job{Config: conf, enclosing: workspace.Enclosing(conf.Assignment.Spec.Cwd), done: make(chan struct{})}
 	j.steps = j.describe()
 	j.variables = j.slurmVariables()
@@ -121,7 +122,7 @@ func (j *Job) watch() {
 		if !j.nearLimit() {
 			warned = false // the limit may have been extended
 		} else if !warned {
-			name, _ := entropy.ParseSignal(spec.Batch.Signal) // the spec is valid
+			name, _ := jobs.ParseSignal(spec.Batch.Signal) // the spec is valid
 			warned = j.Signal(unix.SignalNum(name), !spec.Batch.SignalShell)
 		}
 		if j.steps.WantsRequeue() {
@@ -148,16 +149,16 @@ func (j *Job) nearLimit() bool {
 }
 
 // End completes the logs of a batch job whose processes are gone, and corrects its result.
-func (j *Job) End(c *entropy.Completion) {
+func (j *Job) End(c *jobs.Completion) {
 	if j == nil {
 		return
 	}
 	close(j.done)
 	j.watcher.Wait()
 	requeued := j.steps.WantsRequeue() && c.Outcome != "" &&
-		(c.Outcome != entropy.OutcomeStopped || c.Reason == entropy.ReasonPreempt || c.Reason == entropy.ReasonMember)
+		(c.Outcome != jobs.OutcomeStopped || c.Reason == entropy.ReasonPreempt || c.Reason == entropy.ReasonMember)
 	if requeued {
-		c.Outcome, c.Reason, c.Message = entropy.OutcomeStopped, entropy.ReasonPreempt, "it was requeued with scontrol"
+		c.Outcome, c.Reason, c.Message = jobs.OutcomeStopped, entropy.ReasonPreempt, "it was requeued with scontrol"
 	}
 	if why := map[entropy.Reason]string{entropy.ReasonTimeout: " DUE TO TIME LIMIT",
 		entropy.ReasonPreempt: " DUE TO JOB REQUEUE", entropy.ReasonCancel: ""}; c.Reason != "" {
@@ -167,12 +168,12 @@ func (j *Job) End(c *entropy.Completion) {
 				v["SLURM_JOB_ID"], v["SLURMD_NODENAME"], time.Now().Format("2006-01-02T15:04:05"), due))
 		}
 	}
-	if err := j.files.close(); err != nil && c.Outcome == entropy.OutcomeSucceeded {
-		c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonArtifact, cut("its output file is incomplete: "+err.Error())
+	if err := j.files.close(); err != nil && c.Outcome == jobs.OutcomeSucceeded {
+		c.Outcome, c.Reason, c.Message = jobs.OutcomeFailed, entropy.ReasonArtifact, cut("its output file is incomplete: "+err.Error())
 	}
 	if j.Orphaned() && c.Outcome != "" && c.Reason != entropy.ReasonCancel && c.Reason != entropy.ReasonSuperseded {
 		FailOrphan(c)
 	}
 }
 
-func cut(s string) string { return human.Ellipsis(s, entropy.MaxMessage) }
+func cut(s string) string { return human.Ellipsis(s, jobs.MaxMessage) }

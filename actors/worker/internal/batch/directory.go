@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobdir"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
@@ -19,7 +20,7 @@ import (
 )
 
 // Source describes where the files come from when a batch job runs in a copy of the submitter's directory.
-func Source(a *entropy.Assignment) jobdir.Source {
+func Source(a *jobs.Assignment) jobdir.Source {
 	b := a.Spec.Batch
 	s := jobdir.Source{Dir: b.Dir, Host: b.Variables["SLURM_SUBMIT_HOST"], Script: a.Spec.Command[0], Aside: shipped.AsideDir(numberOr(a.Number, a.JobID))}
 	if origin := b.Variables[shipped.OriginVariable]; origin != "" {
@@ -37,7 +38,7 @@ func Source(a *entropy.Assignment) jobdir.Source {
 
 // mergeResults moves the files that the job's dependencies wrote into its copy of the directory. It is needed only with
 // an older control plane; otherwise jobdir.Restore has already placed the files.
-func (j *Job) mergeResults(c *entropy.Completion) error {
+func (j *Job) mergeResults(c *jobs.Completion) error {
 	root, err := os.OpenRoot(j.Workdir)
 	if err != nil {
 		return err
@@ -90,6 +91,6 @@ func (j *Job) Orphaned() bool {
 
 // FailOrphan fails a run whose working directory was deleted along with another job's workspace. The failure is
 // permanent, because a retry would not find the directory either.
-func FailOrphan(c *entropy.Completion) {
+func FailOrphan(c *jobs.Completion) {
 	jobdir.Fail(c, errOrphaned.Error())
 }

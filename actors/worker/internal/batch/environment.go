@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/exported"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/step"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
@@ -58,7 +59,7 @@ func (j *Job) slurmVariables() map[string]string {
 	id, list, count := numberOr(a.Number, a.JobID), slurm.CompressHosts(names), strconv.Itoa(len(names))
 	v := map[string]string{"SLURM_JOB_ID": id, "SLURM_JOBID": id, "SLURM_JOB_NAME": a.Spec.Name, "SLURM_JOB_USER": b.User,
 		"SLURM_JOB_UID": strconv.Itoa(cmp.Or(j.As.UID, os.Getuid())), "SLURM_JOB_GID": strconv.Itoa(cmp.Or(j.As.GID, os.Getgid())),
-		"SLURM_JOB_PARTITION": cmp.Or(a.Spec.Queue, entropy.DefaultQueue), "SLURM_CLUSTER_NAME": "entropy",
+		"SLURM_JOB_PARTITION": cmp.Or(a.Spec.Queue, jobs.DefaultQueue), "SLURM_CLUSTER_NAME": "entropy",
 		"SLURM_JOB_NODELIST": list, "SLURM_NODELIST": list, "SLURM_JOB_NUM_NODES": count, "SLURM_NNODES": count, "SLURMD_NODENAME": names[j.steps.Rank],
 		"SLURM_CPUS_ON_NODE": strconv.Itoa(cpus[j.steps.Rank]), "SLURM_JOB_CPUS_PER_NODE": slurm.Repeats(cpus),
 		"SLURM_NODEID": "0", "SLURM_PROCID": "0", "SLURM_LOCALID": "0", "SLURM_GTIDS": "0", "SLURM_PRIO_PROCESS": "0"}
@@ -67,7 +68,7 @@ func (j *Job) slurmVariables() map[string]string {
 	if v["SLURM_CPUS_PER_TASK"] != "" && a.Spec.Resources[entropy.ResourceCPU] > 0 {
 		v["SLURM_CPUS_PER_TASK"] = strconv.Itoa(max(1, cpus[0]/tasks))
 	}
-	if size := a.Spec.Resources[entropy.ResourceMemory] / entropy.Unit >> 20; v["SLURM_MEM_PER_NODE"] != "" && size > 0 {
+	if size := a.Spec.Resources[jobs.ResourceMemory] / entropy.Unit >> 20; v["SLURM_MEM_PER_NODE"] != "" && size > 0 {
 		v["SLURM_MEM_PER_NODE"] = strconv.FormatInt(int64(size), 10)
 	}
 	if below, err := filepath.Rel(b.Dir.Path, v["SLURM_SUBMIT_DIR"]); j.steps.Copy && err == nil && filepath.IsLocal(below) {
@@ -75,7 +76,7 @@ func (j *Job) slurmVariables() map[string]string {
 	}
 	if m := a.Spec.Array; m != nil {
 		v["SLURM_ARRAY_JOB_ID"], v["SLURM_ARRAY_TASK_ID"] = numberOr(m.Number, m.Of), strconv.Itoa(m.Index)
-	} else if index, retried := a.Spec.Env[entropy.EnvIndex]; retried { // a retried array member is no longer part of the array
+	} else if index, retried := a.Spec.Env[jobs.EnvIndex]; retried { // a retried array member is no longer part of the array
 		v["SLURM_ARRAY_JOB_ID"], v["SLURM_ARRAY_TASK_ID"] = id, index
 	}
 	if number := slurm.RetriedArray(&a.Spec); number != "" {

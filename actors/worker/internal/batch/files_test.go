@@ -9,13 +9,14 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/filetest"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // newJob returns job 7, which runs in a directory with the given files.
 func newJob(t *testing.T, spec entropy.Batch, files filetest.Tree) *Job {
 	j := &Job{variables: map[string]string{"SLURM_JOB_ID": "7"}}
-	j.Assignment, j.As = &entropy.Assignment{Spec: entropy.JobSpec{Batch: &spec}}, new(runas.Account)
+	j.Assignment, j.As = &jobs.Assignment{Spec: entropy.JobSpec{Batch: &spec}}, new(runas.Account)
 	j.Workdir, j.steps.Dir = t.TempDir(), t.TempDir()
 	j.Inherited = func() (int, uint64, bool) { return 0, 0, false }
 	j.Denied = func(err error) error { return err }
@@ -68,7 +69,7 @@ func TestMergeResults(t *testing.T) {
 		job + "/model": "trained", job + "/taken": "a file", array + "/3/out/part": "of a member",
 	})
 	j.Assignment.Spec.After = []entropy.Dependency{{Into: job}, {Into: array}, {Into: "data"}, {Into: slurm.ResultDir(3, false)}}
-	var c entropy.Completion
+	var c jobs.Completion
 	filetest.Must(t, j.mergeResults(&c))
 	filetest.Want(t, j.Workdir, filetest.Tree{
 		"model": "trained", "code": "submitted", "taken/file": "submitted", "data/file": "an input", "out/part": "of a member",
@@ -83,7 +84,7 @@ func TestResultsThatCannotBeListedAreNotRemoved(t *testing.T) {
 	filetest.Write(t, outside, filetest.Tree{"model": "outside"})
 	j := newJob(t, entropy.Batch{}, filetest.Tree{"model": "submitted", merged + "/log": "merged", unlisted: "-> " + outside})
 	j.Assignment.Spec.After = []entropy.Dependency{{Into: merged}, {Into: unlisted}}
-	if err := j.mergeResults(new(entropy.Completion)); err == nil {
+	if err := j.mergeResults(new(jobs.Completion)); err == nil {
 		t.Error("the job would start without the results")
 	}
 	filetest.Want(t, j.Workdir, filetest.Tree{"model": "submitted", "log": "merged", unlisted: "-> " + outside})

@@ -30,6 +30,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -65,14 +66,14 @@ type Lock struct {
 }
 
 // For returns the lock of an assignment that runs in its submitter's directory, or nil if it needs none.
-func For(a *entropy.Assignment, worker entropy.WorkerID, as runas.Account) *Lock {
+func For(a *jobs.Assignment, worker entropy.WorkerID, as runas.Account) *Lock {
 	s := &a.Spec
 	if s.Cwd == "" || a.Rank > 0 || workspace.Enclosing(s.Cwd) != "" {
 		return nil
 	}
 	lost := map[string]bool{}
 	for _, d := range s.After { // jobs of a one-at-a-time array share a lock, whose file exists while any of them runs
-		if d.On == entropy.OnEnd || d.On == entropy.OnFailure {
+		if d.On == jobs.OnEnd || d.On == jobs.OnFailure {
 			lost[string(d.Job)] = false
 		}
 	}
@@ -81,7 +82,7 @@ func For(a *entropy.Assignment, worker entropy.WorkerID, as runas.Account) *Lock
 	}
 	own := lockname.Of(a.JobID, s)
 	path, shared := pathOf(s.Cwd, own), own != string(a.JobID)
-	if s.Disconnect.Worker == entropy.DisconnectStop && !shared && len(lost) == 0 { // the job stops before its lease expires, so attempts cannot overlap
+	if s.Disconnect.Worker == jobs.DisconnectStop && !shared && len(lost) == 0 { // the job stops before its lease expires, so attempts cannot overlap
 		return nil
 	}
 	l := &Lock{path: path, as: as, now: boottime.Now, afterLoss: lost[own], always: lost[own] || shared,

@@ -12,12 +12,13 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // inAttempts runs f in virtual time, with the locks of two attempts. The first attempt has already acquired its lock.
 func inAttempts(t *testing.T, f func(t *testing.T, first, second *Lock)) {
 	synctest.Test(t, func(t *testing.T) {
-		a := entropy.Assignment{JobID: "j", Number: 7, LostLocks: []string{"j"}, Spec: entropy.JobSpec{Cwd: t.TempDir(), Batch: &entropy.Batch{}}}
+		a := jobs.Assignment{JobID: "j", Number: 7, LostLocks: []string{"j"}, Spec: entropy.JobSpec{Cwd: t.TempDir(), Batch: &entropy.Batch{}}}
 		next := func() *Lock {
 			a.Attempt++
 			l := For(&a, "w", runas.Account{})
@@ -120,13 +121,13 @@ func TestRestoredCopyOfALockIsReplaced(t *testing.T) {
 // has given up on it.
 func TestSuccessorsSeeTheLock(t *testing.T) {
 	for name, spec := range map[string]entropy.JobSpec{
-		"afterany": {After: []entropy.Dependency{{Job: "other", On: entropy.OnEnd}, {Job: "j", On: entropy.OnEnd}}},
+		"afterany": {After: []entropy.Dependency{{Job: "other", On: jobs.OnEnd}, {Job: "j", On: jobs.OnEnd}}},
 		"%1":       {Array: &entropy.ArrayMember{Of: "j", MaxRunning: 1}},
 	} {
 		inAttempts(t, func(t *testing.T, first, _ *Lock) {
 			kept := holdFor(first, time.Minute)
 			spec.Cwd, spec.Batch = filepath.Join(first.path, "../.."), new(entropy.Batch)
-			next := For(&entropy.Assignment{JobID: "next", Spec: spec}, "w", runas.Account{})
+			next := For(&jobs.Assignment{JobID: "next", Spec: spec}, "w", runas.Account{})
 			if before, _, after := next.Holder(t.Context()), <-kept, next.Holder(t.Context()); before == "" || after != "" {
 				t.Errorf("%s: the holder is %q, and then %q", name, before, after)
 			}
@@ -150,7 +151,7 @@ func TestHolderWritesOnlyWhenAsked(t *testing.T) {
 			if after, _ := first.read(); after != before || len(list) > 0 != always {
 				t.Errorf("the lock changed from %v to %v, in %v", before, after, list)
 			}
-			next := For(&entropy.Assignment{JobID: "next", LostLocks: []string{"dead", "j"}, Spec: entropy.JobSpec{Cwd: dir, Batch: new(entropy.Batch)}}, "w", runas.Account{})
+			next := For(&jobs.Assignment{JobID: "next", LostLocks: []string{"dead", "j"}, Spec: entropy.JobSpec{Cwd: dir, Batch: new(entropy.Batch)}}, "w", runas.Account{})
 			if took := acquire(t, next); took < time.Minute || !<-kept {
 				t.Errorf("the next job started after %s", took)
 			}

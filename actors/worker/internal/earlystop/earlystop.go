@@ -7,12 +7,13 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Set holds the assignments that are starting. The zero value is an empty set. It is safe for concurrent use.
 type Set struct {
 	mu    sync.Mutex
-	stops map[entropy.AssignmentID]*entropy.StopDirective // nil unless the assignment was stopped
+	stops map[entropy.AssignmentID]*jobs.StopDirective // nil unless the assignment was stopped
 }
 
 // Add marks the assignments of starts as starting. Call it before anything that can block.
@@ -20,7 +21,7 @@ func (s *Set) Add(starts []spool.Start) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stops == nil {
-		s.stops = map[entropy.AssignmentID]*entropy.StopDirective{}
+		s.stops = map[entropy.AssignmentID]*jobs.StopDirective{}
 	}
 	for i := range starts {
 		if _, ok := s.stops[starts[i].AssignmentID]; !ok {
@@ -39,7 +40,7 @@ func (s *Set) Remove(starts []spool.Start) {
 }
 
 // Stop keeps d if it is the first stop request for a starting assignment. Call it before passing d to the watch.
-func (s *Set) Stop(d entropy.StopDirective) {
+func (s *Set) Stop(d jobs.StopDirective) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if earlier, starting := s.stops[d.AssignmentID]; starting && earlier == nil {
@@ -49,11 +50,11 @@ func (s *Set) Stop(d entropy.StopDirective) {
 
 // Stopped returns an assignment's stop request, if it has one. Call it after adding the run to the watch, so that a
 // concurrent request reaches at least one of the two.
-func (s *Set) Stopped(id entropy.AssignmentID) (entropy.StopDirective, bool) {
+func (s *Set) Stopped(id entropy.AssignmentID) (jobs.StopDirective, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if d := s.stops[id]; d != nil {
 		return *d, true
 	}
-	return entropy.StopDirective{}, false
+	return jobs.StopDirective{}, false
 }

@@ -1,4 +1,4 @@
-// Package grantqueue starts granted jobs, which need no ACK, as slots become free; see [entropy.Grant]. Grants that
+// Package grantqueue starts granted jobs, which need no ACK, as slots become free; see [jobs.Grant]. Grants that
 // share a number of slots form a pool.
 //
 // Each grant is either started or returned to the control plane, never both. It is returned when the control plane asks
@@ -14,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 const (
@@ -39,7 +40,7 @@ const (
 // Item is a granted job.
 type Item[T any] struct {
 	ID      entropy.AssignmentID `json:"id"`
-	Grant   entropy.Grant        `json:"grant"`
+	Grant   jobs.Grant           `json:"grant"`
 	StartBy time.Duration        `json:"start_by"` // start deadline, on the queue's clock
 	Job     T                    `json:"job"`
 	JobID   entropy.JobID        `json:"job_id"`
@@ -55,7 +56,7 @@ type Order[T any] struct {
 // Report lists the grants that started or were returned since the last report. It omits jobs that have ended.
 type Report struct {
 	Started  map[entropy.AssignmentID]time.Duration `json:"started,omitempty"` // start times, on the queue's clock
-	Returned []entropy.Refusal                      `json:"returned,omitempty"`
+	Returned []jobs.Refusal                         `json:"returned,omitempty"`
 }
 
 // Queue holds the grants of one executor. It is safe for concurrent use.
@@ -66,7 +67,7 @@ type Queue[T any] struct {
 	mu       sync.Mutex
 	pools    map[uint32]*pool[T]
 	running  map[entropy.AssignmentID]run[T]
-	returned []entropy.Refusal
+	returned []jobs.Refusal
 	waiting  int // number of waiting grants in all pools
 	starting []T // an empty buffer for the argument of start
 
@@ -169,7 +170,7 @@ func (q *Queue[T]) fill(p *pool[T], now time.Duration) {
 
 func (q *Queue[T]) giveBack(p *pool[T]) {
 	for i := range p.waiting {
-		q.returned = append(q.returned, entropy.Refusal{JobID: p.waiting[i].JobID, AssignmentID: p.waiting[i].ID, Transient: true})
+		q.returned = append(q.returned, jobs.Refusal{JobID: p.waiting[i].JobID, AssignmentID: p.waiting[i].ID, Transient: true})
 	}
 	q.waiting -= len(p.waiting)
 	p.waiting = nil
@@ -189,7 +190,7 @@ func (q *Queue[T]) Done(exits ...spool.Exit) {
 		p, took := x.pool, now-x.began
 		p.running--
 		p.runTime = (7*cmp.Or(p.runTime, took) + took) / 8
-		if p.failures++; exits[i].Completion.Outcome == entropy.OutcomeSucceeded {
+		if p.failures++; exits[i].Completion.Outcome == jobs.OutcomeSucceeded {
 			p.failures = 0
 		} else if p.failures >= maxFailures {
 			p.pausedUntil = now + failurePause

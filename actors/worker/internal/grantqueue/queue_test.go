@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // lab is a queue under test. Each of its jobs is identified by one letter.
@@ -28,11 +29,11 @@ func newLab() *lab {
 		}
 		return l.err
 	})
-	l.grant("abcdefgh", entropy.Grant{Pool: 1, Slots: 2})
+	l.grant("abcdefgh", jobs.Grant{Pool: 1, Slots: 2})
 	return l
 }
 
-func (l *lab) grant(jobs string, g entropy.Grant) {
+func (l *lab) grant(jobs string, g jobs.Grant) {
 	var o Order[string]
 	for _, j := range jobs {
 		o.Items = append(o.Items, Item[string]{entropy.AssignmentID(j), g, 4 * time.Second, string(j), "job"})
@@ -47,11 +48,11 @@ func (l *lab) update(o Order[string]) {
 }
 
 // end ends one job for each letter. An uppercase letter makes the job fail.
-func (l *lab) end(jobs string) {
-	for _, j := range jobs {
-		c := entropy.Completion{AssignmentID: entropy.AssignmentID(strings.ToLower(string(j))), Outcome: entropy.OutcomeSucceeded}
+func (l *lab) end(names string) {
+	for _, j := range names {
+		c := jobs.Completion{AssignmentID: entropy.AssignmentID(strings.ToLower(string(j))), Outcome: jobs.OutcomeSucceeded}
 		if j < 'a' {
-			c.Outcome = entropy.OutcomeFailed
+			c.Outcome = jobs.OutcomeFailed
 		}
 		l.clock += time.Millisecond
 		l.Done(spool.Exit{Completion: c})
@@ -64,11 +65,11 @@ func TestGrantsAreReturned(t *testing.T) {
 		started, returned string
 	}{
 		"in turn":       {func(l *lab) { l.end("bxc") }, "abcd", ""},
-		"more slots":    {func(l *lab) { l.grant("i", entropy.Grant{Pool: 1, Slots: 3}) }, "abc", ""},
-		"fewer slots":   {func(l *lab) { l.end("abcdefg"); l.grant("i", entropy.Grant{Pool: 1, Slots: 1}) }, "abcdefgh", ""},
-		"another pool":  {func(l *lab) { l.grant("ij", entropy.Grant{Pool: 2, Slots: 1}) }, "abi", ""},
+		"more slots":    {func(l *lab) { l.grant("i", jobs.Grant{Pool: 1, Slots: 3}) }, "abc", ""},
+		"fewer slots":   {func(l *lab) { l.end("abcdefg"); l.grant("i", jobs.Grant{Pool: 1, Slots: 1}) }, "abcdefgh", ""},
+		"another pool":  {func(l *lab) { l.grant("ij", jobs.Grant{Pool: 2, Slots: 1}) }, "abi", ""},
 		"some failures": {func(l *lab) { l.end("ABcDE") }, "abcdefg", ""},
-		"all fail":      {func(l *lab) { l.end("ABC"); l.grant("i", entropy.Grant{Pool: 1, Slots: 2}) }, "abcd", "efghi"},
+		"all fail":      {func(l *lab) { l.end("ABC"); l.grant("i", jobs.Grant{Pool: 1, Slots: 2}) }, "abcd", "efghi"},
 		"recall":        {func(l *lab) { l.update(Order[string]{Recall: true}); l.end("a") }, "ab", "cdefgh"},
 		"too late":      {func(l *lab) { l.clock = 4 * time.Second; l.end("a") }, "ab", "cdefgh"},
 		"long jobs":     {func(l *lab) { l.end("ab"); l.clock += 2 * minStall }, "abcd", "efgh"},

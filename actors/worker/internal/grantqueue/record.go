@@ -4,9 +4,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 var errLate = errors.New("the start deadline has passed")
@@ -20,7 +20,7 @@ func Record(s *spool.Spool, starts []spool.Start, startBy time.Duration) (fresh 
 	var late []spool.Decision
 	for i := range starts {
 		if fresh[i] {
-			late = append(late, spool.Decision{AssignmentID: starts[i].AssignmentID, Verdict: entropy.VerdictStop})
+			late = append(late, spool.Decision{AssignmentID: starts[i].AssignmentID, Verdict: jobs.VerdictStop})
 		}
 	}
 	if s.Decide(late) == nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 )
 
@@ -30,7 +31,7 @@ func newConfig(t *testing.T) Config {
 	root, err := workspace.OpenRoot(t.TempDir())
 	must(t, err)
 	t.Cleanup(root.Close)
-	a := &entropy.Assignment{AssignmentID: entropy.AssignmentID(entropy.NewID()), Spec: entropy.JobSpec{Command: []string{"train"}}}
+	a := &jobs.Assignment{AssignmentID: entropy.AssignmentID(entropy.NewID()), Spec: entropy.JobSpec{Command: []string{"train"}}}
 	dir, err := root.Make(a.AssignmentID)
 	must(t, err)
 	plan := new(workspace.Plan)
@@ -45,9 +46,9 @@ func write(t *testing.T, name, text string) {
 }
 
 // runIn restores a copy, lets a job succeed in it, and returns the job's result and the saved state.
-func runIn(t *testing.T, conf Config, job func(dir string)) (entropy.Completion, shipped.State) {
+func runIn(t *testing.T, conf Config, job func(dir string)) (jobs.Completion, shipped.State) {
 	t.Helper()
-	x := spool.Exit{Completion: entropy.Completion{Outcome: entropy.OutcomeSucceeded}}
+	x := spool.Exit{Completion: jobs.Completion{Outcome: jobs.OutcomeSucceeded}}
 	d, err := Restore(conf, &x.Completion)
 	must(t, err)
 	job(conf.Workspace.Scratch())
@@ -71,7 +72,7 @@ func TestNextAttemptGetsTheSavedFiles(t *testing.T) {
 		write(t, dir+"/results/model", "weights")
 		must(t, os.Symlink(dir+"/results/model", dir+"/latest"))
 	})
-	if c.Outcome != entropy.OutcomeSucceeded {
+	if c.Outcome != jobs.OutcomeSucceeded {
 		t.Fatalf("the first attempt: %+v", c)
 	}
 	next := newConfig(t)
@@ -90,7 +91,7 @@ func TestNextAttemptGetsTheSavedFiles(t *testing.T) {
 
 func TestFileOutsideTheCopyIsSavedAndFailsTheJob(t *testing.T) {
 	c, state := runIn(t, newConfig(t), func(dir string) { write(t, dir+"/../model", "weights") })
-	if c.Outcome != entropy.OutcomeFailed || !strings.Contains(c.Message, "../model") {
+	if c.Outcome != jobs.OutcomeFailed || !strings.Contains(c.Message, "../model") {
 		t.Errorf("the result is %s: %q; want a failure that names the file", c.Outcome, c.Message)
 	}
 	if !slices.ContainsFunc(state.Entries, func(e shipped.Entry) bool { return e.Path == "aside/outside/model" }) {
@@ -101,7 +102,7 @@ func TestFileOutsideTheCopyIsSavedAndFailsTheJob(t *testing.T) {
 func TestUnavailableFilesAreAPermanentError(t *testing.T) {
 	conf := newConfig(t)
 	must(t, jobcopy.Start.Write(conf.Workspace.Path(), &shipped.Start{Problem: "the files have expired"}))
-	if _, err := Restore(conf, new(entropy.Completion)); !errors.As(err, new(PermanentError)) {
+	if _, err := Restore(conf, new(jobs.Completion)); !errors.As(err, new(PermanentError)) {
 		t.Errorf("got %v, want a PermanentError", err)
 	}
 }
@@ -112,7 +113,7 @@ func TestFileThatCannotBeRescuedIsReportedAndReplacesNothing(t *testing.T) {
 	c, _ := runIn(t, conf, func(string) {
 		filetest.Write(t, work, filetest.Tree{"logs/1": "outside", "model": "weights", "scratch/aside/outside/logs/1": "inside"})
 	})
-	if c.Outcome != entropy.OutcomeFailed || !strings.Contains(c.Message, "../logs") || !strings.Contains(c.Message, "not kept: ") {
+	if c.Outcome != jobs.OutcomeFailed || !strings.Contains(c.Message, "../logs") || !strings.Contains(c.Message, "not kept: ") {
 		t.Errorf("the result is %s: %q; want a failure that reports the loss", c.Outcome, c.Message)
 	}
 	filetest.Want(t, work+"/logs", filetest.Tree{"1": "outside"})

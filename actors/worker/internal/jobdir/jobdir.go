@@ -10,30 +10,31 @@ package jobdir
 import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // Attempt identifies the run that uses a directory.
 type Attempt struct {
-	Assignment *entropy.Assignment
+	Assignment *jobs.Assignment
 	Worker     entropy.WorkerID
 	As         *runas.Account // the job's files are accessed with this account's permissions
 }
 
 // Fail marks a run as failed because its directory cannot be restored or saved. The job is not retried.
-func Fail(c *entropy.Completion, why string) {
-	c.Outcome, c.Reason, c.Message, c.Permanent = entropy.OutcomeFailed, entropy.ReasonArtifact, cut(why), true
+func Fail(c *jobs.Completion, why string) {
+	c.Outcome, c.Reason, c.Message, c.Permanent = jobs.OutcomeFailed, entropy.ReasonArtifact, cut(why), true
 }
 
 // failIfContinuing handles a run whose files could not all be saved. It fails the run, because later jobs or attempts
 // would otherwise continue with incomplete files. If the run has already failed, or was canceled or superseded, it only
 // adds a note.
-func failIfContinuing(c *entropy.Completion, why string) {
-	if c.Outcome == entropy.OutcomeFailed || c.Reason == entropy.ReasonCancel || c.Reason == entropy.ReasonSuperseded {
+func failIfContinuing(c *jobs.Completion, why string) {
+	if c.Outcome == jobs.OutcomeFailed || c.Reason == entropy.ReasonCancel || c.Reason == entropy.ReasonSuperseded {
 		c.Notes = append(c.Notes, cut(why))
 	} else {
 		Fail(c, why)
 	}
 }
 
-func cut(s string) string { return human.Ellipsis(s, entropy.MaxMessage) }
+func cut(s string) string { return human.Ellipsis(s, jobs.MaxMessage) }

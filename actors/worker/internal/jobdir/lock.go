@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/dirlock"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/procgroup"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Clock measures a run's time and the age of its lease. It must be safe for concurrent use.
@@ -44,7 +44,7 @@ type Holder struct {
 // Lock waits until no other attempt of a job runs in its shared directory, and takes the directory's lock. That wait
 // does not count toward the run timeout, and fails with the cause of ctx if ctx ends. Until unlock is called, the run is
 // suspended whenever another attempt may have replaced it. Call unlock even after an error; it may add notes to c.
-func Lock(ctx context.Context, h *Holder, c *entropy.Completion, log io.Writer) (unlock func(), err error) {
+func Lock(ctx context.Context, h *Holder, c *jobs.Completion, log io.Writer) (unlock func(), err error) {
 	a := h.Assignment
 	lock := dirlock.For(a, h.Worker, *h.As)
 	if lock == nil {
@@ -128,7 +128,7 @@ func (h *Holder) announce(what string) {
 
 // Tether makes the kernel kill a job's process group if this process dies, because nothing would maintain the
 // directory's lock then. Call release when the job's processes are gone; it may add a note to c.
-func Tether(group int, c *entropy.Completion) (release func()) {
+func Tether(group int, c *jobs.Completion) (release func()) {
 	tether, err := procgroup.KillAtExit(group)
 	if err != nil {
 		return func() { c.Notes = append(c.Notes, cut("it could have outlived its supervisor: "+err.Error())) }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // overdueClock is the clock of a run whose lease is never renewed.
@@ -27,7 +28,7 @@ func (overdueClock) Silence() time.Duration { return time.Hour }
 
 // afterLoss returns an attempt of an ordinary job whose previous attempt was lost.
 func afterLoss(t *testing.T) *Holder {
-	a := &entropy.Assignment{JobID: "j", Attempt: 2, LostLocks: []string{"j"}, Spec: entropy.JobSpec{Cwd: t.TempDir()}}
+	a := &jobs.Assignment{JobID: "j", Attempt: 2, LostLocks: []string{"j"}, Spec: entropy.JobSpec{Cwd: t.TempDir()}}
 	return &Holder{Attempt: Attempt{Assignment: a, Worker: "w", As: new(runas.Account)}, Clock: overdueClock{}, Log: slog.New(slog.DiscardHandler)}
 }
 
@@ -36,7 +37,7 @@ func TestStopEndsTheWaitForALock(t *testing.T) {
 		stopped := errors.New("stopped")
 		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, stopped)
 		defer cancel()
-		unlock, err := Lock(ctx, afterLoss(t), new(entropy.Completion), io.Discard)
+		unlock, err := Lock(ctx, afterLoss(t), new(jobs.Completion), io.Discard)
 		if unlock(); !errors.Is(err, stopped) {
 			t.Errorf("got %v, want %v", err, stopped)
 		}
@@ -55,7 +56,7 @@ func TestReplacedAttemptIsSuspendedAndThenKilled(t *testing.T) {
 		h.Kill = func() { events = append(events, "kill"); kill() }
 
 		waiting, cancel := context.WithCancel(t.Context())
-		unlock, err := Lock(waiting, h, new(entropy.Completion), io.Discard)
+		unlock, err := Lock(waiting, h, new(jobs.Completion), io.Discard)
 		cancel() // the lock outlasts this context
 		must(t, err)
 		files, _ := filepath.Glob(h.Assignment.Spec.Cwd + "/*/.gitignore")

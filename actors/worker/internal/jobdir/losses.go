@@ -12,8 +12,8 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -24,7 +24,7 @@ import (
 // PreventLosses checks a job that ran in a copy of the submitter's directory. It looks for files that the job
 // wrote but that would not be saved, such as those outside the copy. It fails the job if they cannot be delivered to
 // the paths where the user expects them.
-func (d *Copy) PreventLosses(c *entropy.Completion) {
+func (d *Copy) PreventLosses(c *jobs.Completion) {
 	if d == nil {
 		return
 	}
@@ -80,7 +80,7 @@ func (d *Copy) hasNewFile(path string) (found bool) {
 
 // rescueStrays fails a job that wrote files in its workspace but outside its copy of the submitter's directory. It
 // moves those files into the copy, so that they are still saved.
-func (d *Copy) rescueStrays(c *entropy.Completion) {
+func (d *Copy) rescueStrays(c *jobs.Completion) {
 	strays := d.strays()
 	if len(strays) == 0 {
 		return
@@ -112,7 +112,7 @@ func move(from, to string) error {
 	return err
 }
 
-func failForStrays(c *entropy.Completion, strays []string, where string) {
+func failForStrays(c *jobs.Completion, strays []string, where string) {
 	failIfContinuing(c, fmt.Sprintf("it wrote %s outside the shipped directory (%s); submit it from a directory that contains all its files",
 		human.Some(strays, 3), where))
 }
@@ -132,7 +132,7 @@ func (d *Copy) script() []byte {
 
 // reportFarStrays reports new files in the parent directory of the workspaces. They may belong to another job, so it
 // leaves them in place, and fails the job only if its script or arguments name them.
-func (d *Copy) reportFarStrays(c *entropy.Completion) {
+func (d *Copy) reportFarStrays(c *jobs.Completion) {
 	dir, command := filepath.Dir(d.Workspace.Path()), d.Assignment.Spec.Command
 	list, _ := jobfs.List(dir) // on error, the job could not write there either
 	var strays []string
@@ -156,7 +156,7 @@ func (d *Copy) reportFarStrays(c *entropy.Completion) {
 
 // warnOfLoss adds a warning to the job's result. It also stores the warning with the job's saved directory, so that
 // jobs that continue from that directory show it too.
-func (d *Copy) warnOfLoss(c *entropy.Completion, text string) {
+func (d *Copy) warnOfLoss(c *jobs.Completion, text string) {
 	c.Notes = append(c.Notes, cut("warning: "+text))
 	d.files.Start.Conflicts = append(d.files.Start.Conflicts, cut(text))
 }

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
@@ -38,7 +38,7 @@ func (d *Copy) watchOldPaths() {
 
 // reportOldPaths fails a job that wrote files below a path that its directory had on the submitter's host or in an
 // earlier run. Such files are not saved. If another program may have written them, it only warns.
-func (d *Copy) reportOldPaths(c *entropy.Completion) {
+func (d *Copy) reportOldPaths(c *jobs.Completion) {
 	spec := &d.Assignment.Spec
 	for _, dir := range slices.Sorted(maps.Keys(d.absent)) {
 		var file string

@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
@@ -62,7 +63,7 @@ type PermanentError struct{ error }
 // Restore adds the files of a job's earlier attempts or dependencies to its copy, and any warnings to c. It returns nil
 // if files are staged without a description, as by an earlier release; the caller must then place them. Any error other
 // than a [PermanentError] is the worker's fault.
-func Restore(conf Config, c *entropy.Completion) (*Copy, error) {
+func Restore(conf Config, c *jobs.Completion) (*Copy, error) {
 	start, err := jobcopy.Start.Read(conf.Workspace.Path())
 	switch {
 	case err != nil:

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/filetest"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
@@ -26,7 +26,7 @@ func TestTheScriptLeavesTheCopyUnlessTheProjectHasIt(t *testing.T) {
 		conf := newConfig(t)
 		conf.Script, conf.Plan.Project, conf.Plan.Inputs = "job.sh", layer(inProject), layer("job.sh")
 		filetest.Write(t, conf.Workspace.Scratch(), filetest.Tree{"job.sh": "", "data": ""})
-		_, err := Restore(conf, new(entropy.Completion))
+		_, err := Restore(conf, new(jobs.Completion))
 		must(t, err)
 		filetest.Want(t, conf.Workspace.Scratch(), want)
 	}
@@ -44,9 +44,9 @@ func TestTheNewerOfCheckpointAndSavedFilesIsRestored(t *testing.T) {
 		must(t, err)
 		must(t, errors.Join((&shipped.Copy{Names: []string{earlier}}).Snapshot(to, nil, func(fs.FileInfo) error { return nil }), to.Close()))
 		conf.Staged = Staged{Root: "staged", Dirs: []string{"staged"}}
-		conf.Assignment.Checkpoints = []entropy.Checkpoint{{Seq: 2, Attempt: 1, At: at}}
+		conf.Assignment.Checkpoints = []jobs.Checkpoint{{Seq: 2, Attempt: 1, At: at}}
 		must(t, jobcopy.Start.Write(work, &shipped.Start{State: state, SavedAt: savedAt}))
-		_, err = Restore(conf, new(entropy.Completion))
+		_, err = Restore(conf, new(jobs.Completion))
 		must(t, err)
 		filetest.Want(t, conf.Workspace.Scratch(), filetest.Tree{"model": want})
 		filetest.Want(t, work+"/checkpoint/restored", filetest.Tree{"step": "2"})
@@ -66,9 +66,9 @@ func TestADamagedCheckpointIsNotReplacedByOlderFiles(t *testing.T) {
 		filetest.Write(t, work, filetest.Tree{"scratch/staged/model": "saved", "saving/origin": "2 of attempt 1"})
 		filetest.Write(t, work+"/checkpoint/restored", restored)
 		conf.Staged = Staged{Root: "staged", Dirs: []string{"staged"}}
-		conf.Assignment.Checkpoints = []entropy.Checkpoint{{Seq: 2, Attempt: 1, At: time.Unix(2000, 0)}}
+		conf.Assignment.Checkpoints = []jobs.Checkpoint{{Seq: 2, Attempt: 1, At: time.Unix(2000, 0)}}
 		must(t, jobcopy.Start.Write(work, &shipped.Start{State: state, SavedAt: time.Unix(1000, 0)}))
-		if _, err := Restore(conf, new(entropy.Completion)); (err != nil) != damaged {
+		if _, err := Restore(conf, new(jobs.Completion)); (err != nil) != damaged {
 			t.Errorf("got %v; want an error: %t", err, damaged)
 		}
 		filetest.Want(t, conf.Workspace.Scratch(), scratch)

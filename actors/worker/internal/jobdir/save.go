@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	filetree "github.com/entropy-fabric/entropy/internal/files/tree"
@@ -60,8 +61,8 @@ func (d *Copy) Save(ctx context.Context, x *spool.Exit) {
 	switch {
 	case !collect.SavesCopy(&a.Spec, c):
 		return
-	case len(c.Artifacts) == entropy.MaxJobArtifacts:
-		failIfContinuing(c, fmt.Sprintf("its directory has %d or more new or changed files; pack them into an archive", entropy.MaxJobArtifacts))
+	case len(c.Artifacts) == jobs.MaxJobArtifacts:
+		failIfContinuing(c, fmt.Sprintf("its directory has %d or more new or changed files; pack them into an archive", jobs.MaxJobArtifacts))
 		return
 	}
 	var text []byte

@@ -6,9 +6,9 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/files/longlog"
 )
@@ -20,10 +20,10 @@ const maxSpooled = 4 << 10
 // If maySpool is true, it copies short streams into the exit record, which costs no extra flush. It syncs the log
 // files of other streams. limit is the size limit of the logs.
 func Seal(x *spool.Exit, dir workspace.Dir, limit int64, maySpool bool) {
-	if x.Completion.Outcome != entropy.OutcomeSucceeded || x.Stdout+x.Stderr == 0 {
+	if x.Completion.Outcome != jobs.OutcomeSucceeded || x.Stdout+x.Stderr == 0 {
 		return
 	}
-	var short entropy.Attachment
+	var short jobs.Attachment
 	if x.Output != nil {
 		short = *x.Output
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 const (
@@ -21,9 +22,9 @@ const (
 
 // gpu holds the readings of one GPU of a job.
 type gpu struct {
-	share entropy.GPUShare
+	share jobs.GPUShare
 	at    time.Time
-	last  entropy.GPUSample
+	last  jobs.GPUSample
 
 	queries, answers int
 	busy             float64 // sum of the utilization readings
@@ -33,7 +34,7 @@ type gpu struct {
 }
 
 // SeeGPUs records the readings from one query of the host's GPUs, keyed by UUID. A GPU without a reading has unknown utilization.
-func (m *Meter) SeeGPUs(readings map[string]entropy.GPUSample, now time.Time) {
+func (m *Meter) SeeGPUs(readings map[string]jobs.GPUSample, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i := 0; m.job != nil && i < len(m.gpus); i++ {
@@ -41,14 +42,14 @@ func (m *Meter) SeeGPUs(readings map[string]entropy.GPUSample, now time.Time) {
 	}
 }
 
-func isBusy(s entropy.GPUSample) bool { return s.Busy != nil && *s.Busy > idleGPU }
+func isBusy(s jobs.GPUSample) bool { return s.Busy != nil && *s.Busy > idleGPU }
 
 func (m *Meter) usesGPU(now time.Time) bool {
 	return slices.ContainsFunc(m.gpus, func(g gpu) bool { return isBusy(g.sample(now)) })
 }
 
 // record adds a reading. Time without readings neither adds to the idle time nor resets it.
-func (g *gpu) record(s entropy.GPUSample, now time.Time) {
+func (g *gpu) record(s jobs.GPUSample, now time.Time) {
 	s.Index, s.Idle = g.share.Index, g.last.Idle
 	switch before := g.sample(now); {
 	case isBusy(s):
@@ -75,16 +76,16 @@ func (g *gpu) gap(now time.Time) time.Duration {
 	return 0
 }
 
-func (g *gpu) sample(now time.Time) entropy.GPUSample {
+func (g *gpu) sample(now time.Time) jobs.GPUSample {
 	if now.Sub(g.at) > staleGPU {
-		return entropy.GPUSample{Index: g.share.Index}
+		return jobs.GPUSample{Index: g.share.Index}
 	}
 	return g.last
 }
 
 // summary summarizes the readings. It includes a mean only if they cover enough of the run.
-func (g *gpu) summary(end time.Time) entropy.GPUSample {
-	s := entropy.GPUSample{Index: g.share.Index, Memory: g.peak}
+func (g *gpu) summary(end time.Time) jobs.GPUSample {
+	s := jobs.GPUSample{Index: g.share.Index, Memory: g.peak}
 	watched := 1 - (g.unwatched+g.gap(end)).Seconds()/max(1, end.Sub(g.since).Seconds())
 	if g.answers > 0 && watched*float64(g.answers) >= leastCovered*float64(g.queries) {
 		s.Busy = new(g.busy / float64(g.answers))

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // Job is the program that a [Meter] measures. Its methods may be called from any goroutine.
@@ -76,7 +77,7 @@ type Meter struct {
 }
 
 // Attach starts measuring a program: the job's setup, or its command. The start counts as activity.
-func (m *Meter) Attach(job Job, shares []entropy.GPUShare, now time.Time) {
+func (m *Meter) Attach(job Job, shares []jobs.GPUShare, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.job, m.attached, m.active = job, now, now
@@ -146,13 +147,13 @@ func (m *Meter) record(job Job, r reading, now time.Time) {
 }
 
 // Sample returns the newest measurements, or nil if no program has run for [MinAge].
-func (m *Meter) Sample(now time.Time) *entropy.Sample {
+func (m *Meter) Sample(now time.Time) *jobs.Sample {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.job == nil || now.Sub(m.attached) < MinAge {
 		return nil
 	}
-	s := &entropy.Sample{Output: new(m.earlierOutput + m.job.Output()), Reports: m.reports}
+	s := &jobs.Sample{Output: new(m.earlierOutput + m.job.Output()), Reports: m.reports}
 	for i := range m.gpus {
 		s.GPUs = append(s.GPUs, m.gpus[i].sample(now))
 	}
@@ -164,7 +165,7 @@ func (m *Meter) Sample(now time.Time) *entropy.Sample {
 	return s
 }
 
-func (m *Meter) addSizes(s *entropy.Sample, memory int64) {
+func (m *Meter) addSizes(s *jobs.Sample, memory int64) {
 	if memory > 0 {
 		s.Memory = &memory
 	}
@@ -174,7 +175,7 @@ func (m *Meter) addSizes(s *entropy.Sample, memory int64) {
 }
 
 // Summarize sets the CPU time of an assignment that has ended, and the summary of its samples.
-func (m *Meter) Summarize(u *entropy.Usage, now time.Time) {
+func (m *Meter) Summarize(u *jobs.Usage, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	used := m.reaped
@@ -186,7 +187,7 @@ func (m *Meter) Summarize(u *entropy.Usage, now time.Time) {
 	if m.at.IsZero() && len(m.gpus) == 0 {
 		return
 	}
-	u.Sampled = &entropy.Sample{Output: new(m.output)}
+	u.Sampled = &jobs.Sample{Output: new(m.output)}
 	m.addSizes(u.Sampled, m.peak)
 	for i := range m.gpus {
 		u.Sampled.GPUs = append(u.Sampled.GPUs, m.gpus[i].summary(now))

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 type fakeJob struct{ output int64 }
@@ -34,11 +34,11 @@ func TestActivity(t *testing.T) {
 		"on a GPU":      {gpu: 0.2},
 	} {
 		m, job, r, now := new(Meter), new(fakeJob), reading{helpers: c.helpers}, start
-		m.Attach(job, []entropy.GPUShare{{UUID: "a"}}, now)
+		m.Attach(job, []jobs.GPUShare{{UUID: "a"}}, now)
 		for range 100 {
 			now, job.output = now.Add(time.Second), job.output+c.output
 			r.add(c.each)
-			m.SeeGPUs(map[string]entropy.GPUSample{"a": {Busy: &c.gpu}}, now)
+			m.SeeGPUs(map[string]jobs.GPUSample{"a": {Busy: &c.gpu}}, now)
 			m.SeeReport("", now)
 			m.SeeReport("3/10", now)
 			m.record(job, r, now)
@@ -59,7 +59,7 @@ func TestAGPUIsIdleOnlyWhileItIsSeenIdle(t *testing.T) {
 		busy    *float64
 		seconds float64
 	}{{idle, 0}, {idle, 10}, {nil, 10}, {idle, 10}, {idle, 20}, {busy, 0}, {idle, 0}, {idle, 10}} {
-		if g.record(entropy.GPUSample{Busy: step.busy}, start.Add(time.Duration(i)*10*time.Second)); g.last.Idle.D().Seconds() != step.seconds {
+		if g.record(jobs.GPUSample{Busy: step.busy}, start.Add(time.Duration(i)*10*time.Second)); g.last.Idle.D().Seconds() != step.seconds {
 			t.Errorf("step %d: idle for %v", i, g.last.Idle)
 		}
 	}
@@ -69,18 +69,18 @@ func TestAGPUIsIdleOnlyWhileItIsSeenIdle(t *testing.T) {
 	// The mean must be unknown if there are no readings for most of the run, as when the agent was stopped.
 	end := start.Add(5 * time.Minute)
 	before := g.summary(end)
-	if g.record(entropy.GPUSample{Busy: idle}, end); before.Busy != nil || g.summary(end).Busy != nil {
+	if g.record(jobs.GPUSample{Busy: idle}, end); before.Busy != nil || g.summary(end).Busy != nil {
 		t.Error("the mean is known")
 	}
 }
 
 func TestAShortJobIsNotSampled(t *testing.T) {
 	var m Meter
-	var u entropy.Usage
+	var u jobs.Usage
 	m.Attach(new(fakeJob), nil, start)
 	now := start.Add(MinAge - 1)
 	new(Sampler).Round([]*Meter{&m}, func(int, int) *Meter { t.Fatal("the processes were read"); return nil }, now)
-	if m.Summarize(&u, now); m.Sample(now) != nil || u != (entropy.Usage{}) {
+	if m.Summarize(&u, now); m.Sample(now) != nil || u != (jobs.Usage{}) {
 		t.Errorf("usage: %+v", u)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/filetest"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // newView returns the view of a job that was submitted in /home/ann/proj.
@@ -72,12 +73,12 @@ func TestUnlinkHomeRemovesOnlyItsUnusedLinks(t *testing.T) {
 }
 
 // writeBeside lets a job write to its workspace and succeed, and returns its result.
-func writeBeside(t *testing.T, v *View, files filetest.Tree) entropy.Completion {
+func writeBeside(t *testing.T, v *View, files filetest.Tree) jobs.Completion {
 	var err error
 	v.beside, err = os.ReadDir(v.Workspace.Path())
 	filetest.Must(t, err)
 	filetest.Write(t, v.Workspace.Path(), files)
-	c := entropy.Completion{Outcome: entropy.OutcomeSucceeded}
+	c := jobs.Completion{Outcome: jobs.OutcomeSucceeded}
 	v.keepBeside(&c)
 	return c
 }
@@ -89,7 +90,7 @@ func TestFilesBesideTheCopyAreMovedIntoIt(t *testing.T) {
 	filetest.Want(t, v.Workspace.Path(), filetest.Tree{
 		"stdout": "out", "stderr": "err", "artifacts/": "", kept + "/logs/1": "new", kept + "/model": "earlier", kept + "/a/model": "new",
 	})
-	if c.Outcome != entropy.OutcomeSucceeded || len(c.Notes) != 1 {
+	if c.Outcome != jobs.OutcomeSucceeded || len(c.Notes) != 1 {
 		t.Errorf("the result is %+v; want a success with a warning", c)
 	}
 }
@@ -97,7 +98,7 @@ func TestFilesBesideTheCopyAreMovedIntoIt(t *testing.T) {
 func TestFilesBesideTheCopyThatCannotBeMovedFailTheJob(t *testing.T) {
 	v := newView(t)
 	files := filetest.Tree{"artifacts/": "", "model": "new", "scratch/" + aside: "the job's"}
-	if c := writeBeside(t, v, files); c.Outcome != entropy.OutcomeFailed {
+	if c := writeBeside(t, v, files); c.Outcome != jobs.OutcomeFailed {
 		t.Errorf("the result is %+v; want a failure", c)
 	}
 	filetest.Want(t, v.Workspace.Path(), files)

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/format/childkey"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -25,7 +25,7 @@ const (
 )
 
 // reportOutside warns of files that changed next to the copy or in a home that the worker manages.
-func (v *View) reportOutside(c *entropy.Completion) {
+func (v *View) reportOutside(c *jobs.Completion) {
 	var dirs []string
 	if v.shown && v.Spec.Batch == nil && v.Spec.Image == "" {
 		if parent := filepath.Dir(v.dir); v.may(parent, writable) {
@@ -49,7 +49,7 @@ func (v *View) reportOutside(c *entropy.Completion) {
 }
 
 // keepBeside renames new entries of the workspace into the copy. Only a job of the worker's own account can create them.
-func (v *View) keepBeside(c *entropy.Completion) {
+func (v *View) keepBeside(c *jobs.Completion) {
 	entries, err := jobfs.List(v.Workspace.Path())
 	var names []string
 	for _, e := range entries {
@@ -66,7 +66,7 @@ func (v *View) keepBeside(c *entropy.Completion) {
 	}
 	const lost = "files that it wrote outside its directory are lost: "
 	switch {
-	case err != nil && c.Outcome == entropy.OutcomeSucceeded:
+	case err != nil && c.Outcome == jobs.OutcomeSucceeded:
 		jobdir.Fail(c, lost+err.Error())
 	case err != nil:
 		v.warnf(c, lost+"%v", err)

@@ -26,6 +26,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/exported"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/userdb"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
@@ -78,7 +79,7 @@ var ErrStale = errors.New("the worker has another version of the job's directory
 
 // Open makes the job's copy appear at its own path, or adds a note to c that explains why it does not. Any error other
 // than [ErrStale] is the worker's fault. The caller must close the view.
-func Open(conf Config, c *entropy.Completion) (*View, error) {
+func Open(conf Config, c *jobs.Completion) (*View, error) {
 	v := &View{Config: conf, dir: filepath.Clean(dirid.Placement(conf.Spec).Dir.Path)}
 	if !v.InCopy {
 		return v, nil
@@ -102,7 +103,7 @@ func Open(conf Config, c *entropy.Completion) (*View, error) {
 	case named.names(v.dir):
 		v.warnf(c, "%s", note)
 	default:
-		c.Notes = append(c.Notes, human.Ellipsis(note, entropy.MaxMessage))
+		c.Notes = append(c.Notes, human.Ellipsis(note, jobs.MaxMessage))
 	}
 	v.warnOfOldFiles(named, c)
 	if err := v.namespace.Do(func() error { return v.checkStale("the job", named, c) }); err != nil {
@@ -113,7 +114,7 @@ func Open(conf Config, c *entropy.Completion) (*View, error) {
 }
 
 // show makes the copy appear at its own path, or returns the reason why it cannot.
-func (v *View) show(named *mentions, c *entropy.Completion) error {
+func (v *View) show(named *mentions, c *jobs.Completion) error {
 	switch {
 	case !v.Allowed:
 		return errors.New("the worker's allowlist lacks shipped: true")
@@ -147,7 +148,7 @@ func (v *View) show(named *mentions, c *entropy.Completion) error {
 }
 
 // mountAll shows the copy and the built environment at their own paths, and in HOME.
-func (v *View) mountAll(named *mentions, wanted bool, c *entropy.Completion) error {
+func (v *View) mountAll(named *mentions, wanted bool, c *jobs.Completion) error {
 	dir, err := v.locate(v.dir, wanted)
 	if err != nil {
 		return err
@@ -306,7 +307,7 @@ func MayShipProgram(spec *entropy.JobSpec) bool {
 }
 
 // Begin completes the view. Call it last before the job's process starts.
-func (v *View) Begin(c *entropy.Completion) {
+func (v *View) Begin(c *jobs.Completion) {
 	if v == nil || !v.InCopy || v.Spec.Image != "" {
 		return
 	}
@@ -325,7 +326,7 @@ func (v *View) Begin(c *entropy.Completion) {
 }
 
 // Close removes the view, and reports what the job wrote outside its copy. The job's processes must be gone.
-func (v *View) Close(c *entropy.Completion) {
+func (v *View) Close(c *jobs.Completion) {
 	if v != nil {
 		v.release()
 		v.reportOutside(c)
@@ -347,8 +348,8 @@ func (v *View) may(path string, access uint32) bool {
 }
 
 // warnf adds a warning to the job's notes. The fetch of a batch job prints those; other jobs get it in their output too.
-func (v *View) warnf(c *entropy.Completion, format string, args ...any) {
-	text := human.Ellipsis("warning: "+fmt.Sprintf(format, args...), entropy.MaxMessage)
+func (v *View) warnf(c *jobs.Completion, format string, args ...any) {
+	text := human.Ellipsis("warning: "+fmt.Sprintf(format, args...), jobs.MaxMessage)
 	if c.Notes = append(c.Notes, text); v.Spec.Batch == nil {
 		v.Print(text)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobdir"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -31,7 +32,7 @@ func shellPath(spec *entropy.JobSpec) string {
 
 // PrepareSetup keeps a setup, which has no mount, from using the worker's version of the directory. It redirects the search
 // paths in conf.Spec.Env to source, the setup's directory. Its errors are like those of [Open].
-func PrepareSetup(conf Config, source string, c *entropy.Completion) error {
+func PrepareSetup(conf Config, source string, c *jobs.Completion) error {
 	spec := *conf.Spec
 	v := &View{Config: conf, dir: filepath.Clean(dirid.Placement(&spec).Dir.Path)}
 	editSearchPaths(spec.Env, func(path string) string {
@@ -60,7 +61,7 @@ func (v *View) reached(named *mentions, own string) (paths []string) {
 }
 
 // checkStale fails a job that names its directory, and would find another version of a shipped file there.
-func (v *View) checkStale(who string, named *mentions, c *entropy.Completion) error {
+func (v *View) checkStale(who string, named *mentions, c *jobs.Completion) error {
 	for _, own := range []string{v.dir, shellPath(v.Spec)} {
 		for _, dir := range v.reached(named, own) {
 			if file, err := v.staleFile(dir); err != nil {
@@ -76,7 +77,7 @@ func (v *View) checkStale(who string, named *mentions, c *entropy.Completion) er
 }
 
 // warnOfOldFiles warns of the worker's files that the job may use by mistake, where that is not certain enough to fail it.
-func (v *View) warnOfOldFiles(named *mentions, c *entropy.Completion) {
+func (v *View) warnOfOldFiles(named *mentions, c *jobs.Completion) {
 	if v.shown && v.usesHostPath {
 		if file, _ := v.staleFile(v.dir); file != "" { // without the manifest, saving the job's changes fails
 			v.warnf(c, "containers and ssh sessions see another version of %s on worker %s; give them $PWD instead of that path", file, v.Worker)

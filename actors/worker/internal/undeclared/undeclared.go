@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -165,11 +166,11 @@ func Note(d workspace.Dir, spec *entropy.JobSpec, kept []entropy.Artifact, began
 			s.kept[name] = true
 		}
 	}
-	if s.search(".", entropy.MaxJobArtifacts); len(s.names) == 0 {
+	if s.search(".", jobs.MaxJobArtifacts); len(s.names) == 0 {
 		return ""
 	}
 	slices.Sort(s.names)
-	return human.Ellipsis(changes.LeftBehind+human.Some(s.names, 5)+"; to keep files, use --here or --artifact", entropy.MaxMessage)
+	return human.Ellipsis(changes.LeftBehind+human.Some(s.names, 5)+"; to keep files, use --here or --artifact", jobs.MaxMessage)
 }
 
 // leftovers is a search for the files that a job leaves behind.
@@ -194,7 +195,7 @@ func (s *leftovers) search(dir string, limit int) {
 	}
 	for _, e := range list {
 		name := path.Join(dir, e.Name())
-		if e.Name()[0] == '.' || e.Name() == "__pycache__" || !entropy.LocalPath(name) {
+		if e.Name()[0] == '.' || e.Name() == "__pycache__" || !jobs.LocalPath(name) {
 			continue
 		}
 		var input fs.FileInfo

@@ -33,8 +33,8 @@ type Owner struct {
 }
 
 // OwnerOf returns the owner of an assignment.
-func OwnerOf(a *entropy.Assignment) Owner {
-	return Owner{cmp.Or(a.Spec.Tenant, entropy.DefaultTenant), a.Submitter, a.Spec.Name}
+func OwnerOf(a *jobs.Assignment) Owner {
+	return Owner{cmp.Or(a.Spec.Tenant, jobs.DefaultTenant), a.Submitter, a.Spec.Name}
 }
 
 // Store holds a record of each attempt. It is safe for concurrent use, and its readers never wait for the disk.

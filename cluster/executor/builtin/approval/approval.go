@@ -22,6 +22,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
@@ -130,9 +133,9 @@ func (a *Asker) Last(context.Context) (entropy.Position, error) {
 func (a *Asker) Deliver(ctx context.Context, events []entropy.Event) error {
 	for i := range events {
 		var at struct {
-			State entropy.ActionState `json:"state"`
+			State actions.ActionState `json:"state"`
 		}
-		if events[i].Type != entropy.ActionRequestedType || json.Unmarshal(events[i].Attrs, &at) != nil || at.State != entropy.ActionAwaiting {
+		if events[i].Type != actions.ActionRequestedType || json.Unmarshal(events[i].Attrs, &at) != nil || at.State != actions.ActionAwaiting {
 			continue
 		}
 		_, id := entropy.SplitEntity(events[i].EntityID)
@@ -154,7 +157,7 @@ func (a *Asker) ask(ctx context.Context, id entropy.ActionID) error {
 	}
 	var errs []error
 	for _, name := range a.conf.Ask {
-		if x.State != entropy.ActionAwaiting || !a.now().Before(x.Deadline) || a.asked[string(id)+"\n"+name] {
+		if x.State != actions.ActionAwaiting || !a.now().Before(x.Deadline) || a.asked[string(id)+"\n"+name] {
 			continue
 		}
 		if target := a.targets[name]; !target.Serves(tenantOf(&x.Action)) {
@@ -174,7 +177,7 @@ func (a *Asker) ask(ctx context.Context, id entropy.ActionID) error {
 }
 
 // send sends an approval request to one target.
-func (a *Asker) send(ctx context.Context, x *entropy.Action, target string) error {
+func (a *Asker) send(ctx context.Context, x *actions.Action, target string) error {
 	what := x.Spec.Command
 	if x.Target != "" {
 		what += " for " + x.Target
@@ -193,7 +196,7 @@ func (a *Asker) send(ctx context.Context, x *entropy.Action, target string) erro
 		}
 		args["fields"] = map[string]any{"command": x.Spec.Command, "args": x.Spec.Args,
 			"on_failure": x.Spec.OnFailure, "dry_run": x.Spec.DryRun, "asked_by": who, "deadline": until,
-			"approve": link(entropy.ActionApprove), "reject": link(entropy.ActionReject)}
+			"approve": link(actions.ActionApprove), "reject": link(actions.ActionReject)}
 	default:
 		args["blocks"] = blocks(x, what, until, who)
 	}
@@ -202,17 +205,17 @@ func (a *Asker) send(ctx context.Context, x *entropy.Action, target string) erro
 		return executor.Invalidf("the message: %w", err)
 	}
 	_, err = a.notify(ctx, &executor.Task{Log: a.logger, Event: entropy.Event{EntityID: x.Target, CorrelationID: x.CorrelationID},
-		Order: entropy.ActionOrder{ActionID: x.ID, Command: "notify_supplier", Args: raw, Attempt: 1}})
+		Order: actions.ActionOrder{ActionID: x.ID, Command: "notify_supplier", Args: raw, Attempt: 1}})
 	return err
 }
 
 // emailDetails describes everything that an approval allows, and how to approve.
-func emailDetails(x *entropy.Action) string {
+func emailDetails(x *actions.Action) string {
 	spec, _ := json.MarshalIndent(x.Spec, "", "  ") // it was decoded from JSON
 	return fmt.Sprintf("Tenant: %s\n%s\n\nApprove: entropy actions approve %s", tenantOf(x), spec, x.ID)
 }
 
-func tenantOf(x *entropy.Action) string { return cmp.Or(x.Tenant, entropy.DefaultTenant) }
+func tenantOf(x *actions.Action) string { return cmp.Or(x.Tenant, jobs.DefaultTenant) }
 
 // sign returns the key that authenticates a target's response for an action.
 func (a *Asker) sign(id entropy.ActionID, target string) string {
@@ -227,7 +230,7 @@ func (a *Asker) Answer(ctx context.Context, target string, id entropy.ActionID,
 	if !slices.Contains(a.conf.Ask, target) || !hmac.Equal([]byte(key), []byte(a.sign(id, target))) {
 		return entropy.ActionInfo{}, errUnauthorized
 	}
-	return a.service.SetAction(entropy.WithPrincipal(ctx, entropy.Principal{Role: "webhook", Name: target}), id, verb, op)
+	return a.service.SetAction(core.WithPrincipal(ctx, core.Principal{Role: "webhook", Name: target}), id, verb, op)
 }
 
 var errUnauthorized = entropy.Errorf(entropy.CodeUnauthorized, "the approval response has an invalid signature").

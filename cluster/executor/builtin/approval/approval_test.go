@@ -14,6 +14,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
@@ -65,7 +68,7 @@ func start(t *testing.T) *world {
 // request asks for an action as an admin and returns its events.
 func (w *world) request(id, more string) []entropy.Event {
 	w.t.Helper()
-	ctx := entropy.WithPrincipal(w.t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "t1"})
+	ctx := core.WithPrincipal(w.t.Context(), core.Principal{Role: core.RoleAdmin, Name: "t1"})
 	if _, err := w.memory.RequestAction(ctx, entropy.ActionRequest{Envelope: json.RawMessage(
 		`{"id":"` + id + `","event_type":"action.requested","entity_id":"app:<a>","attrs":{"command":"deploy","args":{"v":7}` + more + `}}`)}); err != nil {
 		w.t.Fatal(err)
@@ -99,12 +102,12 @@ func TestAskAndAnswer(t *testing.T) {
 		t.Fatalf("the pager got %v", fields)
 	}
 	for _, key := range []string{"", "x", w.sign("a2", "pager"), w.sign("a1", "ops")} {
-		if _, err := w.Answer(t.Context(), "pager", "a1", entropy.ActionApprove, key, entropy.Operation{}); entropy.ErrorCode(err) != entropy.CodeUnauthorized {
+		if _, err := w.Answer(t.Context(), "pager", "a1", actions.ActionApprove, key, entropy.Operation{}); entropy.ErrorCode(err) != entropy.CodeUnauthorized {
 			t.Errorf("with the key %q: %v", key, err)
 		}
 	}
-	info, err := w.Answer(t.Context(), "pager", "a1", entropy.ActionApprove, at.Query().Get("key"), entropy.Operation{})
-	if err != nil || info.State != entropy.ActionRequested || info.Approver != "webhook:pager" {
+	info, err := w.Answer(t.Context(), "pager", "a1", actions.ActionApprove, at.Query().Get("key"), entropy.Operation{})
+	if err != nil || info.State != actions.ActionRequested || info.Approver != "webhook:pager" {
 		t.Errorf("%+v, %v", info, err)
 	}
 	if err := w.Deliver(t.Context(), events); err != nil || len(w.bodies["/slack"]) != 1 {
@@ -200,7 +203,7 @@ func TestAskByEmail(t *testing.T) {
 
 func TestAskOnlyTheTenantsTargets(t *testing.T) {
 	w := start(t)
-	for name, tenant := range map[string]string{"ops": entropy.DefaultTenant, "pager": "other"} {
+	for name, tenant := range map[string]string{"ops": jobs.DefaultTenant, "pager": "other"} {
 		target := w.targets[name]
 		target.Tenants = []string{tenant}
 		w.targets[name] = target
@@ -222,7 +225,7 @@ func TestRefusedRequestIsAnAlarm(t *testing.T) {
 	if err := w.Deliver(t.Context(), append(w.request("a1", `,"approval":true`), w.request("a2", `,"approval":true`)...)); err != nil {
 		t.Fatal(err)
 	}
-	if got := w.Alarms(entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleJob, Name: "j", Tenant: "other"})); len(got) != 0 {
+	if got := w.Alarms(core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleJob, Name: "j", Tenant: "other"})); len(got) != 0 {
 		t.Errorf("another tenant sees %+v", got)
 	}
 	for _, id := range []entropy.ActionID{"a1", "a2"} {
@@ -230,7 +233,7 @@ func TestRefusedRequestIsAnAlarm(t *testing.T) {
 		if len(got) != 1 || !strings.Contains(got[0].Text, "for action "+string(id)+" to pager: ") || !strings.HasSuffix(got[0].Text, "revoked") {
 			t.Fatalf("while %s waits: %+v", id, got)
 		}
-		if _, err := w.Answer(t.Context(), "ops", id, entropy.ActionReject, w.sign(id, "ops"), entropy.Operation{}); err != nil {
+		if _, err := w.Answer(t.Context(), "ops", id, actions.ActionReject, w.sign(id, "ops"), entropy.Operation{}); err != nil {
 			t.Fatal(err)
 		}
 	}

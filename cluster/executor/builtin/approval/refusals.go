@@ -7,6 +7,9 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -49,17 +52,17 @@ func (r *refusals) list() []refusal {
 
 // Alarms returns an alarm for each target that will never get the request for an action that still awaits approval. A
 // caller who is confined to a tenant sees only that tenant's actions, and not the error, which may reveal a recipient.
-func (a *Asker) Alarms(ctx context.Context) (all []entropy.Alarm) {
-	within := entropy.PrincipalFrom(ctx).Within()
+func (a *Asker) Alarms(ctx context.Context) (all []service.Alarm) {
+	within := core.PrincipalFrom(ctx).Within()
 	for _, r := range a.refused.list() {
-		if within != "" && within != r.tenant || slices.ContainsFunc(all, func(x entropy.Alarm) bool { return x.Subject == r.target }) {
+		if within != "" && within != r.tenant || slices.ContainsFunc(all, func(x service.Alarm) bool { return x.Subject == r.target }) {
 			continue
 		}
 		x, err := a.service.Action(ctx, r.action)
 		if err != nil {
 			continue
 		}
-		if x.State != entropy.ActionAwaiting {
+		if x.State != actions.ActionAwaiting {
 			a.refused.remove(r.action)
 			continue
 		}

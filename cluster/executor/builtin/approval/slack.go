@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
 )
@@ -25,14 +27,14 @@ const (
 )
 
 // blocks builds the Slack message with its Approve and Reject buttons. Each button's value is the action's ID.
-func blocks(x *entropy.Action, what, until, who string) []any {
+func blocks(x *actions.Action, what, until, who string) []any {
 	text := func(kind, s string) map[string]any { return map[string]any{"type": kind, "text": s} }
 	button := func(verb entropy.ActionVerb, label, style string) map[string]any {
 		return map[string]any{"type": "button", "action_id": string(verb), "value": string(x.ID), "style": style, "text": text("plain_text", label)}
 	}
 	section := func(s string) any { return map[string]any{"type": "section", "text": text("mrkdwn", s)} }
 	all := []any{section(fmt.Sprintf("*%s* waits for approval until %s.\n%s asked for it.", literal(what), until, literal(who)))}
-	buttons := []any{button(entropy.ActionApprove, "Approve", "primary"), button(entropy.ActionReject, "Reject", "danger")}
+	buttons := []any{button(actions.ActionApprove, "Approve", "primary"), button(actions.ActionReject, "Reject", "danger")}
 	switch shown := details(&x.Spec); {
 	case len(shown) > maxSection:
 		// Omit the Approve button, because the approver cannot see the arguments here.
@@ -49,7 +51,7 @@ func blocks(x *entropy.Action, what, until, who string) []any {
 const maxSection = 3000
 
 // details formats an action's arguments and its on-failure action as Slack code blocks.
-func details(spec *entropy.ActionSpec) (shown string) {
+func details(spec *actions.ActionSpec) (shown string) {
 	if len(spec.Args) > 0 {
 		shown = "```" + literal(string(spec.Args)) + "```"
 	}
@@ -111,7 +113,7 @@ func (a *Asker) Slack(ctx context.Context, h http.Header, body []byte) error {
 	if err == nil {
 		err = json.Unmarshal([]byte(form.Get("payload")), &press)
 	}
-	if err != nil || len(press.Actions) != 1 || press.Actions[0].Verb != entropy.ActionApprove && press.Actions[0].Verb != entropy.ActionReject {
+	if err != nil || len(press.Actions) != 1 || press.Actions[0].Verb != actions.ActionApprove && press.Actions[0].Verb != actions.ActionReject {
 		return entropy.Errorf(entropy.CodeInvalid, "the request is not a click on an approval button")
 	}
 	said, ended := a.pressed(ctx, press.User.ID, press.Actions[0].Verb, press.Actions[0].ID)
@@ -125,15 +127,15 @@ func (a *Asker) pressed(ctx context.Context, user string, verb entropy.ActionVer
 	if !known {
 		return "You are not allowed to approve or reject actions. Ask an admin to add your member ID, " + user + ", to slack_users.", false
 	}
-	who := entropy.Principal{Role: "slack", Name: name}
+	who := core.Principal{Role: "slack", Name: name}
 	if role, of, ok := strings.Cut(name, ":"); ok {
-		who = entropy.Principal{Role: entropy.Role(role), Name: of}
+		who = core.Principal{Role: core.Role(role), Name: of}
 	}
-	info, err := a.service.SetAction(entropy.WithPrincipal(ctx, who), id, verb, entropy.Operation{Reason: "in Slack by " + user})
+	info, err := a.service.SetAction(core.WithPrincipal(ctx, who), id, verb, entropy.Operation{Reason: "in Slack by " + user})
 	switch entropy.ErrorCode(err) {
 	case "":
 		return fmt.Sprintf("%s: %s by <@%s>.", notify.Escape(info.Spec.Command),
-			map[entropy.ActionVerb]string{entropy.ActionApprove: "approved", entropy.ActionReject: "rejected"}[verb], user), true
+			map[entropy.ActionVerb]string{actions.ActionApprove: "approved", actions.ActionReject: "rejected"}[verb], user), true
 	case entropy.CodeConflict, entropy.CodeNotFound:
 		return notify.Escape(entropy.AsError(err).Message), true
 	}

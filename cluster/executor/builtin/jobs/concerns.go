@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // Commands lists the commands that [Register] registers, sorted.
@@ -23,7 +24,7 @@ func Concerns(command string, args json.RawMessage, target string) (kind, id str
 	case "restart_job", "retry_step", "cancel_job":
 		kind, name = entropy.KindJob, named.Job
 	case "drain_worker", "evacuate_worker", "quarantine_worker", "resume_worker":
-		kind, name = entropy.KindWorker, named.Worker
+		kind, name = core.KindWorker, named.Worker
 	default:
 		return "", ""
 	}

@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/internal/format/sendactor"
 )
@@ -26,7 +29,7 @@ const (
 // each implements for_each. It requests one child action per entity on behalf of the original requester, and
 // collects the results.
 func (h *handlers) each(ctx context.Context, t *executor.Task) (any, error) {
-	var args entropy.ForEach
+	var args actions.ForEach
 	if err := t.Args(&args); err != nil {
 		return nil, err
 	}
@@ -36,17 +39,17 @@ func (h *handlers) each(ctx context.Context, t *executor.Task) (any, error) {
 	switch {
 	case len(seen) == 0 || seen[0] == "" || len(slices.Compact(seen)) < len(args.Entities):
 		return nil, executor.Invalidf("entities must list at least one entity, without duplicates")
-	case len(args.Entities) > entropy.MaxForEach || args.AtOnce < 0 || args.StopAt < 0:
-		return nil, executor.Invalidf("at most %d entities are allowed, and numbers must not be negative", entropy.MaxForEach)
-	case args.Action.Command == entropy.CommandForEach:
-		return nil, executor.Invalidf("%s cannot be nested", entropy.CommandForEach)
+	case len(args.Entities) > actions.MaxForEach || args.AtOnce < 0 || args.StopAt < 0:
+		return nil, executor.Invalidf("at most %d entities are allowed, and numbers must not be negative", actions.MaxForEach)
+	case args.Action.Command == actions.CommandForEach:
+		return nil, executor.Invalidf("%s cannot be nested", actions.CommandForEach)
 	}
 	all, err := h.Service.Action(ctx, entropy.ActionID(t.ActionID()))
 	if err != nil {
 		return nil, fmt.Errorf("who asks: %w", err)
 	}
 	g := &forEachRun{service: h.Service, task: t, args: &args, of: &all.Action}
-	g.result.Replies = make([]entropy.ForEachReply, len(args.Entities))
+	g.result.Replies = make([]actions.ForEachReply, len(args.Entities))
 	return g.run(ctx)
 }
 
@@ -54,16 +57,16 @@ func (h *handlers) each(ctx context.Context, t *executor.Task) (any, error) {
 type forEachRun struct {
 	service Service
 	task    *executor.Task
-	args    *entropy.ForEach
-	of      *entropy.Action
+	args    *actions.ForEach
+	of      *actions.Action
 
 	mu     sync.Mutex
-	result entropy.ForEachResult
+	result actions.ForEachResult
 	lost   error // the first error that left a child's outcome unknown
 }
 
 func (g *forEachRun) run(ctx context.Context) (any, error) {
-	asker := entropy.WithPrincipal(ctx, principalOf(g.of.Principal))
+	asker := core.WithPrincipal(ctx, principalOf(g.of.Principal))
 	room := make(chan struct{}, g.args.AtOnce)
 	var asking sync.WaitGroup
 	for i, entity := range g.args.Entities {
@@ -120,8 +123,8 @@ func (g *forEachRun) failureLimitReached() bool {
 
 // ask requests the child action for one entity and waits for it to end. The child's ID is deterministic, so a retry
 // finds the same action. If the parent is canceled or times out, the child is canceled.
-func (g *forEachRun) ask(ctx context.Context, entity string) (entropy.ForEachReply, error) {
-	reply := entropy.ForEachReply{EntityID: entity}
+func (g *forEachRun) ask(ctx context.Context, entity string) (actions.ForEachReply, error) {
+	reply := actions.ForEachReply{EntityID: entity}
 	envelope, err := g.envelope(entity)
 	if err != nil {
 		return reply, err
@@ -140,11 +143,11 @@ func (g *forEachRun) ask(ctx context.Context, entity string) (entropy.ForEachRep
 			if executor.Ended(ctx) {
 				last, done := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 				defer done()
-				_, err = g.service.SetAction(last, info.ID, entropy.ActionCancel, entropy.Operation{Reason: "with action " + string(g.of.ID)})
+				_, err = g.service.SetAction(last, info.ID, actions.ActionCancel, entropy.Operation{Reason: "with action " + string(g.of.ID)})
 			}
 			return reply, errors.Join(ctx.Err(), err)
 		}
-		next, err := g.service.WaitAction(ctx, info.ID, entropy.MaxWait)
+		next, err := g.service.WaitAction(ctx, info.ID, service.MaxWait)
 		if err != nil {
 			if ctx.Err() != nil {
 				continue
@@ -168,17 +171,17 @@ func (g *forEachRun) envelope(entity string) (json.RawMessage, error) {
 	envelope := struct {
 		entropy.Event
 		sendactor.Replay
-	}{Event: entropy.Event{ID: string(entropy.EachID(g.of.ID, entity)),
-		TS: g.of.CreatedAt, Type: entropy.ActionRequestedType, EntityID: entity, CorrelationID: cmp.Or(g.of.CorrelationID, string(g.of.ID)),
+	}{Event: entropy.Event{ID: string(actions.EachID(g.of.ID, entity)),
+		TS: g.of.CreatedAt, Type: actions.ActionRequestedType, EntityID: entity, CorrelationID: cmp.Or(g.of.CorrelationID, string(g.of.ID)),
 		CausationID: string(g.of.ID), Source: entropy.Source{System: "entropy"}, Tags: g.of.Tags, Attrs: attrs}}
 	if first := sendactor.ReplayOf(g.of.Request); first != "" {
-		envelope.First = string(entropy.EachID(entropy.ActionID(first), entity))
+		envelope.First = string(actions.EachID(entropy.ActionID(first), entity))
 	}
 	return json.Marshal(&envelope)
 }
 
 // note records the outcome for entity i and reports progress.
-func (g *forEachRun) note(i int, r entropy.ForEachReply, err error) {
+func (g *forEachRun) note(i int, r actions.ForEachReply, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if err != nil {
@@ -198,12 +201,12 @@ func (g *forEachRun) note(i int, r entropy.ForEachReply, err error) {
 func (g *forEachRun) skip(i int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.result.Replies[i] = entropy.ForEachReply{EntityID: g.args.Entities[i], Message: "not asked for: enough have failed"}
+	g.result.Replies[i] = actions.ForEachReply{EntityID: g.args.Entities[i], Message: "not asked for: enough have failed"}
 	g.result.Skipped++
 }
 
 // principalOf parses a principal in the form "role:name".
-func principalOf(s string) entropy.Principal {
+func principalOf(s string) core.Principal {
 	role, name, _ := strings.Cut(s, ":")
-	return entropy.Principal{Role: entropy.Role(role), Name: name}
+	return core.Principal{Role: core.Role(role), Name: name}
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 )
@@ -26,15 +28,15 @@ func (h *handlers) evacuate(ctx context.Context, t *executor.Task) (any, error) 
 		return nil, err
 	}
 	if t.DryRun() {
-		return map[string]any{"would": entropy.WorkerEvacuate, "worker_id": id, "within": args.Within}, nil
+		return map[string]any{"would": jobs.WorkerEvacuate, "worker_id": id, "within": args.Within}, nil
 	}
-	order := op(t, string(entropy.WorkerEvacuate))
+	order := op(t, string(jobs.WorkerEvacuate))
 	if order.Within = args.Within; args.Reason != "" {
 		order.Reason = args.Reason
 	}
 	// Repeating the operation changes nothing, and returns the worker's current state.
 	send := func(ctx context.Context) (entropy.WorkerInfo, error) {
-		return h.Service.SetWorker(ctx, id, entropy.WorkerEvacuate, order)
+		return h.Service.SetWorker(ctx, id, jobs.WorkerEvacuate, order)
 	}
 	w, err := send(ctx)
 	if err != nil {
@@ -49,7 +51,7 @@ func (h *handlers) evacuate(ctx context.Context, t *executor.Task) (any, error) 
 		return nil, fmt.Errorf("worker %s: %w", id, err)
 	}
 	shown := min(len(report.Jobs), maxReported)
-	return map[string]any{"worker_id": id, "mode": entropy.WorkerEvacuate, "jobs": report.Jobs[:shown], "omitted": report.Omitted + len(report.Jobs) - shown}, nil
+	return map[string]any{"worker_id": id, "mode": jobs.WorkerEvacuate, "jobs": report.Jobs[:shown], "omitted": report.Omitted + len(report.Jobs) - shown}, nil
 }
 
 // workerLister is a [Service] that can also list the workers.
@@ -82,7 +84,7 @@ func workerOf(t *executor.Task, named entropy.WorkerID) (entropy.WorkerID, error
 	if named != "" {
 		return named, nil
 	}
-	if kind, id := entropy.SplitEntity(t.Event.EntityID); kind == entropy.KindWorker && id != "" {
+	if kind, id := entropy.SplitEntity(t.Event.EntityID); kind == core.KindWorker && id != "" {
 		return entropy.WorkerID(id), nil
 	}
 	return "", executor.Invalidf("worker_id is missing, and the request's entity is not a worker")

@@ -16,6 +16,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
@@ -39,7 +42,7 @@ type Service interface {
 type Config struct {
 	Service Service
 	// As is the principal that makes the calls. The default is an admin named "executor".
-	As entropy.Principal
+	As core.Principal
 	// Poll is the longest single wait for a job to end; 0 means 20 s.
 	Poll time.Duration
 }
@@ -62,8 +65,8 @@ func Register(to executor.Registry, conf Config) error {
 	if conf.Service == nil {
 		return errors.New("jobs: a service is required")
 	}
-	if conf.As == (entropy.Principal{}) {
-		conf.As = entropy.Principal{Role: entropy.RoleAdmin, Name: "executor"}
+	if conf.As == (core.Principal{}) {
+		conf.As = core.Principal{Role: core.RoleAdmin, Name: "executor"}
 	}
 	conf.Poll = cmp.Or(conf.Poll, 20*time.Second)
 	h := &handlers{Config: conf}
@@ -78,22 +81,22 @@ func Register(to executor.Registry, conf Config) error {
 		"retry_step":        {h.retry, builtin.Args("submits a finished job again", job, force)},
 		"cancel_job":        {h.cancel, builtin.Args("cancels a job", job)},
 		"submit_job":        {h.submit, builtin.Args("submits a job", "spec* object as in POST /v1/jobs", "array object", "hold boolean submit it held")},
-		"drain_worker":      {h.worker(entropy.WorkerDrain), builtin.Args("drains a worker: it finishes its jobs and takes no more", worker)},
-		"quarantine_worker": {h.worker(entropy.WorkerQuarantine), builtin.Args("quarantines a suspect worker", worker)},
-		"resume_worker": {h.worker(entropy.WorkerResume), builtin.Args("ends a worker's drain and evacuation, or its quarantine", worker,
+		"drain_worker":      {h.worker(jobs.WorkerDrain), builtin.Args("drains a worker: it finishes its jobs and takes no more", worker)},
+		"quarantine_worker": {h.worker(jobs.WorkerQuarantine), builtin.Args("quarantines a suspect worker", worker)},
+		"resume_worker": {h.worker(jobs.WorkerResume), builtin.Args("ends a worker's drain and evacuation, or its quarantine", worker,
 			"only_evacuation boolean end only an evacuation, and keep a drain or quarantine")},
 		"evacuate_worker": {h.evacuate, builtin.Args("makes a worker save its jobs and hand them back", worker,
 			"within string the time that it may take (default 2m)", "reason string shown in the worker's state")},
-		entropy.CommandForEach: {h.each, builtin.Args("requests an action for each entity and collects the results",
+		actions.CommandForEach: {h.each, builtin.Args("requests an action for each entity and collects the results",
 			"entities* array as in printer:7", "action* object command, args and the rest of attrs",
 			"at_once integer how many run at a time (default 10)", "stop_after integer stop requesting after this many failures")},
 	} {
 		options := []executor.Option{executor.DryRun(), executor.Repeatable(), x.args}
-		if command == entropy.CommandForEach { // separate slots, because its child actions may need this executor
+		if command == actions.CommandForEach { // separate slots, because its child actions may need this executor
 			options = append(options, executor.Apart(forEachSlots))
 		}
 		to.Handle(command, func(ctx context.Context, t *executor.Task) (any, error) {
-			return x.fn(entropy.WithPrincipal(ctx, h.As), t)
+			return x.fn(core.WithPrincipal(ctx, h.As), t)
 		}, options...)
 	}
 	return nil
@@ -338,7 +341,7 @@ func (h *handlers) worker(mode entropy.WorkerMode) executor.Handler {
 			return nil, err
 		}
 		var evacuated bool
-		if args.OnlyEvacuation || mode == entropy.WorkerResume {
+		if args.OnlyEvacuation || mode == jobs.WorkerResume {
 			evacuated, err = h.isEvacuated(ctx, args.WorkerID) // without only_evacuation, it only decides the note
 		}
 		send := mode
@@ -348,7 +351,7 @@ func (h *handlers) worker(mode entropy.WorkerMode) executor.Handler {
 			return nil, err
 		case !evacuated:
 			return map[string]any{"worker_id": args.WorkerID, "note": "it is not evacuated, so nothing was changed"}, nil
-		case mode == entropy.WorkerResume:
+		case mode == jobs.WorkerResume:
 			send = evacuation.End
 		}
 		if t.DryRun() {
@@ -359,9 +362,9 @@ func (h *handlers) worker(mode entropy.WorkerMode) executor.Handler {
 			return nil, fmt.Errorf("worker %s: %w", args.WorkerID, err)
 		}
 		result := map[string]any{"worker_id": args.WorkerID, "mode": mode, "running": w.Running}
-		if mode == entropy.WorkerResume && w.Draining {
+		if mode == jobs.WorkerResume && w.Draining {
 			result["note"] = "its evacuation has ended, but it stays drained or quarantined"
-		} else if send == entropy.WorkerResume && evacuated {
+		} else if send == jobs.WorkerResume && evacuated {
 			result["note"] = "its evacuation has ended, and so has any drain"
 		}
 		return result, nil

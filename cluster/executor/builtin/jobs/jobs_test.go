@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/jobs"
 	"github.com/entropy-fabric/entropy/cluster/executor/executortest"
 )
@@ -27,10 +29,10 @@ type fake struct {
 
 func (f *fake) called(ctx context.Context, what string, op entropy.Operation) {
 	f.calls = append(f.calls, what)
-	if p := entropy.PrincipalFrom(ctx); p.Role != entropy.RoleAdmin {
+	if p := core.PrincipalFrom(ctx); p.Role != core.RoleAdmin {
 		f.t.Errorf("%s is called by %q", what, p)
 	}
-	if err := entropy.ValidateID("operation", op.ID); err != nil {
+	if err := core.ValidateID("operation", op.ID); err != nil {
 		f.t.Error(err)
 	}
 }
@@ -84,7 +86,7 @@ func (f *fake) Submit(_ context.Context, subs []entropy.Submission) ([]entropy.S
 }
 
 func (f *fake) Action(_ context.Context, id entropy.ActionID) (entropy.ActionInfo, error) {
-	return entropy.ActionInfo{Action: entropy.Action{ID: id}}, nil // the zero request time precedes every job's creation
+	return entropy.ActionInfo{Action: actions.Action{ID: id}}, nil // the zero request time precedes every job's creation
 }
 
 func (f *fake) SetWorker(ctx context.Context, id entropy.WorkerID, mode entropy.WorkerMode, op entropy.Operation) (entropy.WorkerInfo, error) {

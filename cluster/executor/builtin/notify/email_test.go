@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
@@ -73,7 +73,7 @@ func sendMail(t *testing.T, server string, private bool, text string) error {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = s.Send(t.Context(), &executor.Task{Order: entropy.ActionOrder{ActionID: "ntf-1"}}, "me", text, nil)
+	_, err = s.Send(t.Context(), &executor.Task{Order: actions.ActionOrder{ActionID: "ntf-1"}}, "me", text, nil)
 	return err
 }
 
@@ -115,7 +115,7 @@ func TestARejectedRecipientIsNamedAndStopsNoOther(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = s.Send(t.Context(), &executor.Task{Order: entropy.ActionOrder{ActionID: "ntf-1"}}, "me", "hello", nil)
+	_, err = s.Send(t.Context(), &executor.Task{Order: actions.ActionOrder{ActionID: "ntf-1"}}, "me", "hello", nil)
 	if err == nil || !executor.FailureOf(err).Final || !strings.Contains(err.Error(), "gone@example.org (550), full@example.org (452); the message was sent to 1 of 3") || len(messages) != 1 {
 		t.Errorf("%d messages, %v", len(messages), err)
 	}
@@ -146,7 +146,7 @@ func TestMailGoesOnlyToTheNamedAddress(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	task := &executor.Task{Order: entropy.ActionOrder{ActionID: "ntf-1"}}
+	task := &executor.Task{Order: actions.ActionOrder{ActionID: "ntf-1"}}
 	if _, err := s.SendMail(t.Context(), task, "lab", "ada@example.com", "hello"); err == nil {
 		t.Error("a message was sent to another domain")
 	}

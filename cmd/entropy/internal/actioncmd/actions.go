@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -23,13 +25,13 @@ func actionsCommand(a *cli.App) *cobra.Command {
 	return a.Group(&cobra.Command{Use: "actions", Short: "Request and track actions", Long: actionsLong},
 		actionsListCommand(a), actionsShowCommand(a), actionsRequestCommand(a), actionsWatchCommand(a), actionsStatsCommand(a),
 		actionsCommandsCommand(a), actionsScheduleCommand(a),
-		actionVerbCommand(a, "approve ID…", "Approve actions that another user requested", entropy.ActionApprove),
-		actionVerbCommand(a, "reject ID…", "Reject actions that are awaiting approval", entropy.ActionReject), actionsCancelCommand(a))
+		actionVerbCommand(a, "approve ID…", "Approve actions that another user requested", actions.ActionApprove),
+		actionVerbCommand(a, "reject ID…", "Reject actions that are awaiting approval", actions.ActionReject), actionsCancelCommand(a))
 }
 
 // ParseActionID validates an action ID that was given as an argument.
 func ParseActionID(s string) (entropy.ActionID, error) {
-	return entropy.ActionID(s), entropy.ValidateID("action id", s)
+	return entropy.ActionID(s), core.ValidateID("action id", s)
 }
 
 func actionsListCommand(a *cli.App) *cobra.Command {
@@ -44,7 +46,7 @@ func actionsListCommand(a *cli.App) *cobra.Command {
 	s.StringVar(&f.Cursor, "cursor", "", "continue from the `CURSOR` that the previous page printed")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		for _, word := range states {
-			state, err := entropy.ParseActionState(word)
+			state, err := actions.ParseActionState(word)
 			if err != nil {
 				return err
 			}
@@ -65,7 +67,7 @@ func actionsListCommand(a *cli.App) *cobra.Command {
 			a.Notef("for the next page, add --cursor %s", cli.Printable(page.Next))
 		}
 		now := a.Now()
-		return cli.List(a, page.Actions, func(all []*entropy.Action) *cli.Table {
+		return cli.List(a, page.Actions, func(all []*actions.Action) *cli.Table {
 			t := new(cli.Table)
 			t.Row("ID", "COMMAND", "STATE", "ENTITY", "TENANT", "ATTEMPT", "AGE", "EXECUTOR", "MESSAGE")
 			for _, x := range all {
@@ -82,14 +84,14 @@ func actionsListCommand(a *cli.App) *cobra.Command {
 }
 
 // waiting describes what an action is waiting for, or returns "" if there is nothing to explain.
-func waiting(x *entropy.Action) string {
+func waiting(x *actions.Action) string {
 	if why := x.Waits(); why != "" {
 		return "waiting " + why
 	}
 	return ""
 }
 
-func actionState(x *entropy.Action) string {
+func actionState(x *actions.Action) string {
 	s := string(x.State) + human.InBrackets(string(x.Reason))
 	if x.Spec.DryRun {
 		s += ", dry run"
@@ -186,7 +188,7 @@ func actionTable(x *entropy.ActionInfo) *cli.Table {
 	if x.FinishedAt != nil {
 		t.Row("Finished", cli.Stamp(x.FinishedAt))
 	}
-	if x.Spec.Command != entropy.CommandForEach { // its replies are printed as a separate table
+	if x.Spec.Command != actions.CommandForEach { // its replies are printed as a separate table
 		optional("Result", string(x.Result))
 	}
 	if late := x.LateSuccess(); late != nil {
@@ -200,8 +202,8 @@ func actionTable(x *entropy.ActionInfo) *cli.Table {
 
 // printReplies prints the per-entity results of an action that was requested with --each.
 func printReplies(a *cli.App, info *entropy.ActionInfo) error {
-	var r entropy.ForEachResult
-	if info.Spec.Command != entropy.CommandForEach || json.Unmarshal(info.Result, &r) != nil || len(r.Replies) == 0 {
+	var r actions.ForEachResult
+	if info.Spec.Command != actions.CommandForEach || json.Unmarshal(info.Result, &r) != nil || len(r.Replies) == 0 {
 		return nil
 	}
 	t := new(cli.Table)
@@ -216,7 +218,7 @@ func printReplies(a *cli.App, info *entropy.ActionInfo) error {
 	return t.Write(a.Stdout)
 }
 
-func formatProgress(p *entropy.ActionProgress) string {
+func formatProgress(p *actions.ActionProgress) string {
 	var words []string
 	if p.Percent != nil {
 		words = append(words, cli.Float(*p.Percent)+" %")
@@ -248,10 +250,10 @@ func actionVerb(a *cli.App, verb entropy.ActionVerb, info *entropy.ActionInfo) *
 func actionsCancelCommand(a *cli.App) *cobra.Command {
 	var f entropy.ActionFilter
 	var info entropy.ActionInfo
-	s := actionVerb(a, entropy.ActionCancel, &info)
+	s := actionVerb(a, actions.ActionCancel, &info)
 	s.given = func() bool { return f.Command != "" || f.Tenant != "" || f.Target != "" || f.CorrelationID != "" }
 	s.page = func(ctx context.Context, service cli.Client, cursor string) (ids []string, next string, err error) {
-		f.States = []entropy.ActionState{entropy.ActionRequested, entropy.ActionAwaiting, entropy.ActionAccepted, entropy.ActionStarted, entropy.ActionRetrying}
+		f.States = []actions.ActionState{actions.ActionRequested, actions.ActionAwaiting, actions.ActionAccepted, actions.ActionStarted, actions.ActionRetrying}
 		f.Cursor, f.Limit = cursor, entropy.MaxBatch
 		page, err := service.Actions(ctx, f)
 		for _, x := range page.Actions {

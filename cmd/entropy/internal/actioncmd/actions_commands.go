@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -27,7 +28,7 @@ func actionsCommandsCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if len(args) == 0 {
-			return cli.List(a, all, func(all []entropy.CommandInfo) *cli.Table {
+			return cli.List(a, all, func(all []actions.CommandInfo) *cli.Table {
 				t := new(cli.Table)
 				t.Row("COMMAND", "EXECUTORS", "DESCRIPTION")
 				for _, x := range all {
@@ -36,7 +37,7 @@ func actionsCommandsCommand(a *cli.App) *cobra.Command {
 				return t
 			})
 		}
-		i := slices.IndexFunc(all, func(x entropy.CommandInfo) bool { return x.Name == args[0] })
+		i := slices.IndexFunc(all, func(x actions.CommandInfo) bool { return x.Name == args[0] })
 		if i < 0 {
 			return entropy.Errorf(entropy.CodeNotFound, "no executor provides the command %q", args[0]).
 				WithHint("list the available commands with: entropy actions commands")
@@ -56,7 +57,7 @@ type argumentSchema struct {
 	Required []string `json:"required"`
 }
 
-func showCommand(a *cli.App, x *entropy.CommandInfo) error {
+func showCommand(a *cli.App, x *actions.CommandInfo) error {
 	t := new(cli.Table)
 	t.Row("Command", x.Name)
 	t.Row("Description", cli.Printable(cli.Dash(x.Description)))
@@ -123,7 +124,7 @@ func askArgumentTypes(ctx context.Context, a *cli.App, command string) argumentT
 		return types // the action request will report the error
 	}
 	all, err := service.Commands(ctx)
-	i := slices.IndexFunc(all, func(x entropy.CommandInfo) bool { return x.Name == command })
+	i := slices.IndexFunc(all, func(x actions.CommandInfo) bool { return x.Name == command })
 	if err != nil || i < 0 {
 		return types
 	}

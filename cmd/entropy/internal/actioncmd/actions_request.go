@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -98,8 +100,8 @@ func (f *requestFlags) envelope(ctx context.Context, a *cli.App, args []string) 
 	if err := cli.NotNegative(map[string]time.Duration{"ttl": f.ttl, "timeout": f.timeout, "heartbeat": f.heartbeat, "wait-timeout": f.waitTimeout}); err != nil {
 		return nil, err
 	}
-	spec := entropy.ActionSpec{Command: args[0], TTL: seconds(f.ttl), Timeout: seconds(f.timeout), Heartbeat: seconds(f.heartbeat),
-		Retry: entropy.ActionRetry{Max: f.tries}, DryRun: f.dryRun, Approval: f.approval}
+	spec := actions.ActionSpec{Command: args[0], TTL: seconds(f.ttl), Timeout: seconds(f.timeout), Heartbeat: seconds(f.heartbeat),
+		Retry: actions.ActionRetry{Max: f.tries}, DryRun: f.dryRun, Approval: f.approval}
 	err := f.resolveJobs(ctx, a, args[0])
 	if err != nil {
 		return nil, err
@@ -127,7 +129,7 @@ func (f *requestFlags) envelope(ctx context.Context, a *cli.App, args []string) 
 	if f.priority != "" {
 		tags["priority"] = f.priority
 	}
-	return json.Marshal(entropy.Event{ID: f.id, TS: a.Now().UTC(), Type: entropy.ActionRequestedType, EntityID: f.entity, CorrelationID: f.corr,
+	return json.Marshal(entropy.Event{ID: f.id, TS: a.Now().UTC(), Type: actions.ActionRequestedType, EntityID: f.entity, CorrelationID: f.corr,
 		IdempotencyKey: f.key, Source: entropy.Source{System: "cli"}, Tags: tags, Attrs: attrs})
 }
 
@@ -137,7 +139,7 @@ func (f *requestFlags) resolveJobs(ctx context.Context, a *cli.App, command stri
 	if !slices.Contains([]string{"restart_job", "retry_step", "cancel_job"}, command) {
 		return nil
 	}
-	service, err := a.Connect()
+	client, err := a.Connect()
 	if err != nil {
 		return err
 	}
@@ -145,7 +147,7 @@ func (f *requestFlags) resolveJobs(ctx context.Context, a *cli.App, command stri
 	p := a.NewPatience(cli.SendPatience)
 	for i, target := range targets {
 		err := p.Do(ctx, func() (err error) {
-			targets[i], err = a.ResolveEntity(ctx, service, target)
+			targets[i], err = a.ResolveEntity(ctx, client, target)
 			return err
 		})
 		if entropy.ErrorCode(err) == entropy.CodeForbidden { // a producer token can request actions but cannot look up jobs
@@ -165,7 +167,7 @@ func seconds(d time.Duration) int64 { return int64((d + time.Second - 1) / time.
 const forEachTimeout = 24 * time.Hour
 
 // forEach wraps spec in an action that runs it for every entity in --each. Without --each it returns spec.
-func (f *requestFlags) forEach(spec entropy.ActionSpec) (entropy.ActionSpec, error) {
+func (f *requestFlags) forEach(spec actions.ActionSpec) (actions.ActionSpec, error) {
 	if len(f.each) == 0 {
 		if f.atOnce != 0 {
 			return spec, cli.Usagef("--at-once requires --each")
@@ -175,8 +177,8 @@ func (f *requestFlags) forEach(spec entropy.ActionSpec) (entropy.ActionSpec, err
 	if f.entity != "" {
 		return spec, cli.Usagef("--entity and --each cannot be used together")
 	}
-	args, err := json.Marshal(entropy.ForEach{Entities: f.each, Action: spec, AtOnce: f.atOnce})
-	return entropy.ActionSpec{Command: entropy.CommandForEach, Args: args, TTL: spec.TTL, Timeout: seconds(forEachTimeout), DryRun: spec.DryRun}, err
+	args, err := json.Marshal(actions.ForEach{Entities: f.each, Action: spec, AtOnce: f.atOnce})
+	return actions.ActionSpec{Command: actions.CommandForEach, Args: args, TTL: spec.TTL, Timeout: seconds(forEachTimeout), DryRun: spec.DryRun}, err
 }
 
 // arguments joins --args and --arg into one object.
@@ -220,7 +222,7 @@ func readEnvelope(a *cli.App, file string) (json.RawMessage, error) {
 		defer f.Close() //nolint:errcheck // it was only read
 		in = f
 	}
-	b, err := io.ReadAll(io.LimitReader(in, entropy.MaxActionSize+1))
+	b, err := io.ReadAll(io.LimitReader(in, actions.MaxActionSize+1))
 	if err != nil {
 		return nil, cli.Usagef("cannot read the envelope: %v", err)
 	}
@@ -239,12 +241,12 @@ func readEnvelope(a *cli.App, file string) (json.RawMessage, error) {
 }
 
 func requestAction(ctx context.Context, a *cli.App, envelope json.RawMessage, f *requestFlags) error {
-	service, err := a.Connect()
+	client, err := a.Connect()
 	if err != nil {
 		return err
 	}
 	result, err := cli.Patiently(ctx, a, func() (entropy.ActionResult, error) {
-		return service.RequestAction(ctx, entropy.ActionRequest{Envelope: envelope})
+		return client.RequestAction(ctx, entropy.ActionRequest{Envelope: envelope})
 	})
 	if err != nil {
 		return err
@@ -255,26 +257,26 @@ func requestAction(ctx context.Context, a *cli.App, envelope json.RawMessage, f 
 	if !f.wait {
 		return a.One(result, func() error { return a.Printf("%s\n", result.Action.ID) })
 	}
-	return awaitAction(ctx, a, service, result.Action.ID, f.waitTimeout)
+	return awaitAction(ctx, a, client, result.Action.ID, f.waitTimeout)
 }
 
 // explainWaitAfter is how long --wait waits before it explains why no executor has accepted the action.
 const explainWaitAfter = 2 * time.Second
 
 // awaitAction waits for an action to finish and prints it.
-func awaitAction(ctx context.Context, a *cli.App, service cli.Client, id entropy.ActionID, limit time.Duration) error {
+func awaitAction(ctx context.Context, a *cli.App, client cli.Client, id entropy.ActionID, limit time.Duration) error {
 	deadline := time.Now().Add(limit)
 	p := a.NewPatience(cli.WatchPatience)
 	looked := false
 	for {
-		wait := entropy.MaxWait
+		wait := service.MaxWait
 		if !looked {
 			wait = explainWaitAfter
 		}
 		if limit > 0 {
 			wait = min(wait, max(time.Until(deadline), 0))
 		}
-		info, err := service.WaitAction(ctx, id, wait)
+		info, err := client.WaitAction(ctx, id, wait)
 		switch {
 		case err != nil:
 			if err := p.Failed(ctx, err); err != nil {

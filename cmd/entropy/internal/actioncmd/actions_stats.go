@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -23,7 +23,7 @@ The numbers come from ClickHouse if it is configured and reachable, and otherwis
 embedded ledger. Both give the same results; see docs/analysis/ledger.md.`
 
 func actionsStatsCommand(a *cli.App) *cobra.Command {
-	var f entropy.ActionStatsFilter
+	var f analysis.ActionStatsFilter
 	var from, to string
 	c := &cobra.Command{Use: "stats", Short: "Show success rates, response times and errors of actions", Long: actionsStatsLong, Args: cli.Argument(0, 0, ""),
 		Example: "  entropy actions stats\n  entropy actions stats --command restart_job --from 2026-01-01T00:00:00Z -o json"}
@@ -50,7 +50,7 @@ func actionsStatsCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-func actionStatsTable(all []entropy.ActionStats) *cli.Table {
+func actionStatsTable(all []analysis.ActionStats) *cli.Table {
 	t := new(cli.Table)
 	t.Row("COMMAND", "TENANT", "REQUESTED", "OPEN", "OK", "FAILED", "CANCELED", "SUCCESS", "RETRIES", "MTTA", "MTTR", "RECOVERY", "ERRORS")
 	n := func(n uint64) string { return strconv.FormatUint(n, 10) }

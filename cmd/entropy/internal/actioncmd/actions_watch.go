@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -36,7 +38,7 @@ func actionsWatchCommand(a *cli.App) *cobra.Command {
 }
 
 func watchAction(ctx context.Context, a *cli.App, service cli.Client, id entropy.ActionID) error {
-	f := entropy.EventFilter{Entity: entropy.Entity(entropy.KindAction, string(id))}
+	f := entropy.EventFilter{Entity: core.Entity(actions.KindAction, string(id))}
 	p := a.NewPatience(cli.WatchPatience)
 	var last time.Time // time of the last progress report printed
 	var seen int64     // bytes of output already printed
@@ -76,7 +78,7 @@ func watchAction(ctx context.Context, a *cli.App, service cli.Client, id entropy
 }
 
 // showProgress prints an executor's progress report and the action's output from the given byte offset on.
-func showProgress(a *cli.App, w *entropy.ActionProgress, seen int64) error {
+func showProgress(a *cli.App, w *actions.ActionProgress, seen int64) error {
 	if a.Global.Output != cli.OutputText {
 		return nil
 	}

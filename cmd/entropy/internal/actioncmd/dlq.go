@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -69,7 +70,7 @@ func NoteElsewhere(ctx context.Context, a *cli.App, service cli.Client, look fun
 func dlqShowCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "show ID", Short: "Show a dead letter and its message", Args: cli.Argument(1, 1, "a dead letter ID")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		if err := entropy.ValidateID("dead letter", args[0]); err != nil {
+		if err := core.ValidateID("dead letter", args[0]); err != nil {
 			return err
 		}
 		service, err := a.Connect()

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -30,7 +31,7 @@ func executorsListCommand(a *cli.App, name string) *cobra.Command {
 			return err
 		}
 		now := a.Now()
-		return cli.List(a, all, func(all []entropy.ExecutorInfo) *cli.Table {
+		return cli.List(a, all, func(all []actions.ExecutorInfo) *cli.Table {
 			t := new(cli.Table)
 			t.Row("NAME", "CONNECTED", "RUNNING", "SUCCEEDED", "FAILED", "LAST", "COMMANDS", "LAST ERROR")
 			for i := range all {
@@ -61,7 +62,7 @@ func executorsShowCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-func executors(ctx context.Context, a *cli.App) ([]entropy.ExecutorInfo, error) {
+func executors(ctx context.Context, a *cli.App) ([]actions.ExecutorInfo, error) {
 	service, err := a.Connect()
 	if err != nil {
 		return nil, err
@@ -69,7 +70,7 @@ func executors(ctx context.Context, a *cli.App) ([]entropy.ExecutorInfo, error) 
 	return service.Executors(ctx)
 }
 
-func connected(x *entropy.ExecutorInfo) string {
+func connected(x *actions.ExecutorInfo) string {
 	switch {
 	case x.Connected == nil:
 		return "-"
@@ -79,7 +80,7 @@ func connected(x *entropy.ExecutorInfo) string {
 	return "no"
 }
 
-func lastActive(x *entropy.ExecutorInfo, now time.Time) string {
+func lastActive(x *actions.ExecutorInfo, now time.Time) string {
 	if x.LastAt == nil {
 		return "-"
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
@@ -38,7 +39,7 @@ func selectedCommand(a *cli.App, c *cobra.Command, s *bulkOperation) *cobra.Comm
 			return cli.Usagef("--yes applies only to a selection made with flags").WithHint("omit --yes when you pass IDs")
 		}
 		for _, id := range args {
-			if err := entropy.ValidateID(s.what, id); err != nil {
+			if err := core.ValidateID(s.what, id); err != nil {
 				return err
 			}
 		}

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/calendar"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
@@ -50,7 +50,7 @@ func analyzerZone(ctx context.Context, a *cli.App) string {
 
 // muteCalendar creates a mute, a period in which anomalies are ignored, for each event in an iCalendar file. The last
 // argument supplies the entity and step to mute. Mutes created from earlier versions of the same events are replaced.
-func muteCalendar(ctx context.Context, a *cli.App, file, zone string, like entropy.EntropyMute) error {
+func muteCalendar(ctx context.Context, a *cli.App, file, zone string, like analysis.EntropyMute) error {
 	if zone == "" {
 		zone = analyzerZone(ctx, a)
 	}
@@ -66,9 +66,9 @@ func muteCalendar(ctx context.Context, a *cli.App, file, zone string, like entro
 	if err != nil {
 		return err
 	}
-	prefix, all := filepath.Base(file)+"#", []entropy.EntropyMute{}
-	has := func(list []entropy.EntropyMute, id string) bool {
-		return slices.ContainsFunc(list, func(m entropy.EntropyMute) bool { return m.ID == id })
+	prefix, all := filepath.Base(file)+"#", []analysis.EntropyMute{}
+	has := func(list []analysis.EntropyMute, id string) bool {
+		return slices.ContainsFunc(list, func(m analysis.EntropyMute) bool { return m.ID == id })
 	}
 	for i, m := range c.Mutes {
 		m.Entity, m.Step, m.Reason, m.Event = like.Entity, like.Step, cmp.Or(like.Reason, m.Reason), prefix+m.Event
@@ -80,7 +80,7 @@ func muteCalendar(ctx context.Context, a *cli.App, file, zone string, like entro
 			all = append(all, m)
 		}
 	}
-	unchanged := !slices.ContainsFunc(all, func(m entropy.EntropyMute) bool { return !has(before, m.ID) })
+	unchanged := !slices.ContainsFunc(all, func(m analysis.EntropyMute) bool { return !has(before, m.ID) })
 	for _, m := range before {
 		if m.Entity == like.Entity && m.Step == like.Step && !has(all, m.ID) &&
 			slices.ContainsFunc(c.UIDs, func(uid string) bool { return uid != "" && prefix+uid == m.Event }) {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/host/terminal"
 )
@@ -69,9 +70,9 @@ func short(ms float64) string {
 const maxHistogramRows = 24
 
 // mergeRanges merges adjacent histogram buckets until they fit the row limit.
-func mergeRanges(all []entropy.EntropyRange) []entropy.EntropyRange {
+func mergeRanges(all []analysis.EntropyRange) []analysis.EntropyRange {
 	for len(all) > maxHistogramRows {
-		var joined []entropy.EntropyRange
+		var joined []analysis.EntropyRange
 		for i := 0; i < len(all); i += 2 {
 			r := all[i]
 			if i+1 < len(all) {
@@ -85,7 +86,7 @@ func mergeRanges(all []entropy.EntropyRange) []entropy.EntropyRange {
 }
 
 // drawSeries draws the current window of a series beside its baseline, with the analyzer's explanations.
-func drawSeries(a *cli.App, s *entropy.EntropySeries) error {
+func drawSeries(a *cli.App, s *analysis.EntropySeries) error {
 	var b strings.Builder
 	width := width(a)
 	fmt.Fprintf(&b, "%s  %s\n", cli.Printable(s.EntityID), cli.Printable(s.Step))
@@ -115,12 +116,12 @@ func drawSeries(a *cli.App, s *entropy.EntropySeries) error {
 
 // drawHistogram draws the baseline and current distributions side by side. If width leaves no room for bars, it
 // prints only percentages.
-func drawHistogram(b *strings.Builder, rows []entropy.EntropyRange, width int) {
+func drawHistogram(b *strings.Builder, rows []analysis.EntropyRange, width int) {
 	most := 0.0
 	for _, r := range rows {
 		most = max(most, r.Now, r.Normal)
 	}
-	label := func(r entropy.EntropyRange) string { return short(r.From) + "–" + short(r.To) }
+	label := func(r analysis.EntropyRange) string { return short(r.From) + "–" + short(r.To) }
 	const labelWidth, number = 15, 5
 	n := (width - labelWidth - 2*(number+2)) / 2
 	if n < 4 {
@@ -140,7 +141,7 @@ func drawHistogram(b *strings.Builder, rows []entropy.EntropyRange, width int) {
 }
 
 // drawRest prints the outcomes, expected gaps, plots, example cases and anomalies of a series.
-func drawRest(b *strings.Builder, s *entropy.EntropySeries, width int) {
+func drawRest(b *strings.Builder, s *analysis.EntropySeries, width int) {
 	if len(s.Outcomes) > 0 {
 		var parts []string
 		for _, o := range s.Outcomes {
@@ -168,7 +169,7 @@ func drawRest(b *strings.Builder, s *entropy.EntropySeries, width int) {
 	}
 }
 
-func drawGap(b *strings.Builder, name string, g *entropy.ExpectedGap) {
+func drawGap(b *strings.Builder, name string, g *analysis.ExpectedGap) {
 	if g == nil {
 		return
 	}

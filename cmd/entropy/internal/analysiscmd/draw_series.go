@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 )
 
 // The height of a time plot and the width of its labels.
@@ -17,14 +17,14 @@ const (
 
 // drawTimePlot plots the durations or values of a series over time. Each column shows one interval, with a bar for the
 // mean and a dot for the maximum.
-func drawTimePlot(b *strings.Builder, s *entropy.EntropySeries, width int) {
+func drawTimePlot(b *strings.Builder, s *analysis.EntropySeries, width int) {
 	if len(s.Over) < 2 || s.Span <= 0 {
 		return
 	}
 	first, last := s.Over[0].At, s.Over[len(s.Over)-1].At
 	spans := int(last.Sub(first).Seconds()/s.Span+0.5) + 1
 	each := (spans + max(1, width-plotLabel-2) - 1) / max(1, width-plotLabel-2) // spans per column
-	columns := make([]entropy.SeriesPoint, (spans+each-1)/each)
+	columns := make([]analysis.SeriesPoint, (spans+each-1)/each)
 	low, high := 0.0, 0.0
 	for _, p := range s.Over {
 		c := &columns[min(len(columns)-1, int(p.At.Sub(first).Seconds()/s.Span+0.5)/each)]
@@ -58,7 +58,7 @@ func drawTimePlot(b *strings.Builder, s *entropy.EntropySeries, width int) {
 }
 
 // plotCell returns the character for column c in the row that covers the values [from, from+step).
-func plotCell(c *entropy.SeriesPoint, from, step float64, lowest bool) string {
+func plotCell(c *analysis.SeriesPoint, from, step float64, lowest bool) string {
 	const blocks = "▁▂▃▄▅▆▇█"
 	eighths := int(math.Round((c.Mean - from) / step * 8))
 	switch {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -47,13 +47,13 @@ func dueCommand(a *cli.App) *cobra.Command {
 		if len(runs) == 0 {
 			a.Notef("no due times yet: an event needs 20 runs, about one a day, and must not belong to a case")
 		}
-		defer a.NoteLimit(len(runs), entropy.MaxDue, "name an entity")
-		return cli.List(a, runs, func(runs []entropy.EntropyDue) *cli.Table { return dueTable(runs, location) })
+		defer a.NoteLimit(len(runs), analysis.MaxDue, "name an entity")
+		return cli.List(a, runs, func(runs []analysis.EntropyDue) *cli.Table { return dueTable(runs, location) })
 	})
 }
 
 // dueRuns learns the due times from the events file, or fetches them from the control plane if there is no file.
-func dueRuns(ctx context.Context, a *cli.App, entity, events, at string, zone *time.Location) ([]entropy.EntropyDue, error) {
+func dueRuns(ctx context.Context, a *cli.App, entity, events, at string, zone *time.Location) ([]analysis.EntropyDue, error) {
 	if events == "" && at != "" {
 		return nil, cli.Usagef("--at requires --events").WithHint("omit --at; the control plane always reports as of now")
 	}
@@ -73,10 +73,10 @@ func dueRuns(ctx context.Context, a *cli.App, entity, events, at string, zone *t
 			return nil, cli.Usagef("--at %q is not a time", at).WithHint("use RFC 3339, such as 2026-03-02T10:00:00Z")
 		}
 	}
-	return an.Due(entity, now, entropy.MaxDue), nil
+	return an.Due(entity, now, analysis.MaxDue), nil
 }
 
-func dueTable(runs []entropy.EntropyDue, zone *time.Location) *cli.Table {
+func dueTable(runs []analysis.EntropyDue, zone *time.Location) *cli.Table {
 	t := new(cli.Table)
 	t.Row("ENTITY", "STEP", "STATUS", "DUE", "FROM", "UNTIL", "RAN", "RUNS")
 	for _, r := range runs {

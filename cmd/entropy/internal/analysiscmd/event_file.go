@@ -165,7 +165,7 @@ func fileError(name string, err error) error {
 }
 
 // normalize maps one record. The argument equal is the number of identical records before it.
-func (f *eventFile) normalize(record []byte, equal int) (o entropy.Observation, kept bool, err error) {
+func (f *eventFile) normalize(record []byte, equal int) (o analysis.Observation, kept bool, err error) {
 	o, kept, err = f.rules.NormalizeNext(record, equal, f.now)
 	if err != nil && f.o.exports {
 		if exported, ok := readExported(record); ok {
@@ -179,7 +179,7 @@ func (f *eventFile) normalize(record []byte, equal int) (o entropy.Observation, 
 }
 
 // readExported reads a ledger row or one of Entropy's own events, neither of which can be imported.
-func readExported(record []byte) (o entropy.Observation, ok bool) {
+func readExported(record []byte) (o analysis.Observation, ok bool) {
 	var row struct{ Event json.RawMessage }
 	if o.Body = record; json.Unmarshal(record, &row) == nil && len(row.Event) > 0 {
 		o.Body = row.Event
@@ -188,7 +188,7 @@ func readExported(record []byte) (o entropy.Observation, ok bool) {
 	return o, ok
 }
 
-func setSource(o *entropy.Observation, system string) (err error) {
+func setSource(o *analysis.Observation, system string) (err error) {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(o.Body, &fields); err != nil {
 		return err

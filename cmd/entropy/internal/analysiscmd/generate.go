@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/generate"
 	"github.com/entropy-fabric/entropy/actors/analyzer/trial"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -161,7 +162,7 @@ func parseDaysOrDuration(s string) (time.Duration, error) {
 		days, err := strconv.ParseFloat(n, 64)
 		return time.Duration(days * 24 * float64(time.Hour)), err
 	}
-	return entropy.ParseDuration(s)
+	return core.ParseDuration(s)
 }
 
 const scoreGeneratedLong = `Score the analyzer on a month of synthetic events with known faults. It learns for two

@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/graph"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -41,16 +42,16 @@ func graphCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "graph KIND", Short: "Show the order of steps as a graph", Long: graphLong, Args: cli.Argument(1, 1, "an entity kind")}
 	f := c.Flags()
 	f.StringVar(&events, "events", "", "learn from the events in `FILE` instead of asking the control plane")
-	f.IntVar(&nodes, "nodes", entropy.DefaultGraphNodes, "show the `N` most frequent steps")
-	f.IntVar(&edges, "edges", entropy.DefaultGraphEdges, "show the `N` most frequent transitions")
+	f.IntVar(&nodes, "nodes", analysis.DefaultGraphNodes, "show the `N` most frequent steps")
+	f.IntVar(&edges, "edges", analysis.DefaultGraphEdges, "show the `N` most frequent transitions")
 	f.StringVarP(&format, "output", "o", cli.OutputText, "output `FORMAT`: text, json, jsonl, dot or graphml")
 	bolt.add(f)
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if !slices.Contains(append([]string{outputDOT, outputGraphML}, cli.Outputs...), format) {
 			return cli.Usagef("unknown output format %q", format).WithHint("use --output text, json, jsonl, dot or graphml")
 		}
-		if nodes < 2 || edges < 1 || nodes > entropy.MaxGraphNodes || edges > entropy.MaxGraphEdges {
-			return cli.Usagef("--nodes must be from 2 to %d, and --edges from 1 to %d", entropy.MaxGraphNodes, entropy.MaxGraphEdges)
+		if nodes < 2 || edges < 1 || nodes > analysis.MaxGraphNodes || edges > analysis.MaxGraphEdges {
+			return cli.Usagef("--nodes must be from 2 to %d, and --edges from 1 to %d", analysis.MaxGraphNodes, analysis.MaxGraphEdges)
 		}
 		g, err := graphOf(ctx, a, args[0], events, nodes, edges)
 		if err != nil {

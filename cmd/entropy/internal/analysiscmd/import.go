@@ -156,20 +156,20 @@ func (t *importCounts) noteReasons(a *cli.App) {
 	}
 }
 
-func (t *importCounts) add(results []entropy.IngestResult, where func(i int) string) {
+func (t *importCounts) add(results []analysis.IngestResult, where func(i int) string) {
 	for i, r := range results {
 		switch r.Status {
 		case entropy.IngestAccepted:
 			t.Accepted++
-		case entropy.IngestDuplicate:
+		case analysis.IngestDuplicate:
 			if r.Differs != "" {
 				t.Different++
 			} else {
 				t.Duplicate++
 			}
-		case entropy.IngestDiscarded:
+		case analysis.IngestDiscarded:
 			t.Discarded++
-		case entropy.IngestDead:
+		case analysis.IngestDead:
 			t.Dead++
 			t.count(r.Reason, where(i))
 		}
@@ -313,7 +313,7 @@ type batch struct {
 	total *importCounts
 	p     *retry.Patience
 	file  string // the file that dead letters of the next request name
-	next  entropy.IngestRequest
+	next  analysis.IngestRequest
 	size  int
 	limit int // record limit for the next request
 
@@ -328,15 +328,15 @@ const (
 )
 
 func (b *batch) add(ctx context.Context, r *records.Event) error {
-	if r.File != b.file && (r.ID == "" || len(r.Data) > entropy.MaxObservation) { // it may become a dead letter
+	if r.File != b.file && (r.ID == "" || len(r.Data) > analysis.MaxObservation) { // it may become a dead letter
 		if err := b.send(ctx); err != nil {
 			return err
 		}
 		b.file = r.File
 	}
-	if n := len(r.Data); n > entropy.MaxObservation { // keep only the start of an oversized record
-		r.Data, _ = json.Marshal(string(r.Data[:entropy.MaxObservation/8])) // a string can always be encoded
-		r.Wrong = fmt.Sprintf("it has %d bytes, at most %d are allowed", n, entropy.MaxObservation)
+	if n := len(r.Data); n > analysis.MaxObservation { // keep only the start of an oversized record
+		r.Data, _ = json.Marshal(string(r.Data[:analysis.MaxObservation/8])) // a string can always be encoded
+		r.Wrong = fmt.Sprintf("it has %d bytes, at most %d are allowed", n, analysis.MaxObservation)
 	}
 	b.next.Items, b.next.Lines, b.next.Equal = append(b.next.Items, r.Data), append(b.next.Lines, r.Line), append(b.next.Equal, r.Equal)
 	b.next.Wrong = append(b.next.Wrong, r.Wrong)
@@ -360,18 +360,18 @@ func (b *batch) send(ctx context.Context) error {
 	if !slices.ContainsFunc(b.next.Wrong, func(w string) bool { return w != "" }) {
 		b.next.Wrong = nil
 	}
-	var results []entropy.IngestResult
+	var results []analysis.IngestResult
 	err := b.p.Do(ctx, func() (err error) {
 		results, err = b.in.IngestFile(ctx, b.next)
 		return err
 	})
 	b.session.note(results, b.next.Lines)
 	b.total.add(results, func(i int) string { return fmt.Sprintf("%s, line %d: ", b.file, b.next.Lines[i]) })
-	none := !slices.ContainsFunc(results, func(r entropy.IngestResult) bool { return r.Status != entropy.IngestDead })
+	none := !slices.ContainsFunc(results, func(r analysis.IngestResult) bool { return r.Status != analysis.IngestDead })
 	if err == nil && b.limit == firstBatch && len(results) >= firstBatch && none {
 		return allInvalid(len(results), results[0].Reason)
 	}
-	b.next, b.size, b.limit = entropy.IngestRequest{Items: b.next.Items[:0],
+	b.next, b.size, b.limit = analysis.IngestRequest{Items: b.next.Items[:0],
 		Lines: b.next.Lines[:0], Equal: b.next.Equal[:0], Wrong: b.next.Wrong[:0]}, 0, entropy.MaxIngest
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
@@ -67,7 +68,7 @@ func (c columns) keepOnlyKey(r *ingest.Rule) {
 }
 
 // identify gives o the ID of its record's key.
-func (f *eventFile) identify(o *entropy.Observation, record []byte) error {
+func (f *eventFile) identify(o *analysis.Observation, record []byte) error {
 	var row map[string]json.RawMessage
 	if err := json.Unmarshal(record, &row); err != nil {
 		return err

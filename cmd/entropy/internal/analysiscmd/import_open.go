@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/analysis/openrows"
 )
@@ -120,7 +121,7 @@ func (b *batch) watchesOpenRows(ctx context.Context) (watches bool, err error) {
 	probe := fmt.Appendf(nil, `{"ts":"2000-01-01T00:00:00Z","event_type":%q,"entity_id":"probe:*"}`, openrows.Type)
 	if b.session.ID != 0 {
 		err = b.p.Do(ctx, func() error {
-			results, err := b.in.IngestFile(ctx, entropy.IngestRequest{DryRun: true, Items: []json.RawMessage{probe}})
+			results, err := b.in.IngestFile(ctx, analysis.IngestRequest{DryRun: true, Items: []json.RawMessage{probe}})
 			watches = len(results) == 1 && strings.Contains(results[0].Reason, openrows.Type)
 			return err
 		})
@@ -134,15 +135,15 @@ func (b *batch) watchesOpenRows(ctx context.Context) (watches bool, err error) {
 // sendList adds the events of a list to the import. They are no records of its files, so they are not counted.
 func (b *batch) sendList(ctx context.Context, events []json.RawMessage) error {
 	for items := range slices.Chunk(events, listsPerPage) {
-		var results []entropy.IngestResult
+		var results []analysis.IngestResult
 		if err := b.p.Do(ctx, func() (err error) {
-			results, err = b.in.IngestFile(ctx, entropy.IngestRequest{Items: items, File: b.file, Import: b.session.ID})
+			results, err = b.in.IngestFile(ctx, analysis.IngestRequest{Items: items, File: b.file, Import: b.session.ID})
 			return err
 		}); err != nil {
 			return err
 		}
 		for i := range results {
-			if r := &results[i]; r.Status != entropy.IngestAccepted && r.Status != entropy.IngestDuplicate {
+			if r := &results[i]; r.Status != entropy.IngestAccepted && r.Status != analysis.IngestDuplicate {
 				return errors.New("the control plane did not store the list of open rows: " + string(r.Status) + " " + r.Reason)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
@@ -47,8 +48,8 @@ func (f *eventFile) detectFor(ctx context.Context, in entropy.IngestService, all
 }
 
 // ruleMatched reports whether the control plane has a rule for a record, even one that then fails.
-func ruleMatched(r entropy.IngestResult) bool {
-	return r.Status != entropy.IngestDead || reasons.RuleFailed.In(r.Reason)
+func ruleMatched(r analysis.IngestResult) bool {
+	return r.Status != analysis.IngestDead || reasons.RuleFailed.In(r.Reason)
 }
 
 // previewTimeout limits each request of a preview.
@@ -67,8 +68,8 @@ func (f *eventFile) doubtRemoteRules(ctx context.Context, in entropy.IngestServi
 }
 
 // dryRun asks how the control plane reads the first records of the sample.
-func (f *eventFile) dryRun(ctx context.Context, in entropy.IngestService) (results []entropy.IngestResult, err error) {
-	r, size := entropy.IngestRequest{DryRun: true}, 0
+func (f *eventFile) dryRun(ctx context.Context, in entropy.IngestService) (results []analysis.IngestResult, err error) {
+	r, size := analysis.IngestRequest{DryRun: true}, 0
 	for _, rec := range f.look.sample {
 		if size += len(rec.Data); size < batchBytes {
 			r.Items = append(r.Items, rec.Data)
@@ -82,7 +83,7 @@ func (f *eventFile) dryRun(ctx context.Context, in entropy.IngestService) (resul
 }
 
 // ordersLike reports whether the detected times put the sample in the same order as the times of a dry run.
-func (f *eventFile) ordersLike(results []entropy.IngestResult) bool {
+func (f *eventFile) ordersLike(results []analysis.IngestResult) bool {
 	var ours, theirs time.Time
 	for i, r := range results {
 		if r.TS.IsZero() {

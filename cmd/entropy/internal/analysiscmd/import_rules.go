@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
@@ -136,8 +137,8 @@ func (o *importOptions) load() error {
 		return nil
 	case isColumn(o.columns.duration) && isColumn(o.columns.value):
 		return cli.Usagef("--duration%s and --value%[1]s cannot be analyzed together", o.suffix).WithHint("choose one of them")
-	case o.source != "" && (entropy.ValidateID("source", o.source) != nil || strings.Contains(o.source, ":") ||
-		strings.HasPrefix(strings.ToLower(o.source)+".", entropy.FindingPrefix)):
+	case o.source != "" && (core.ValidateID("source", o.source) != nil || strings.Contains(o.source, ":") ||
+		strings.HasPrefix(strings.ToLower(o.source)+".", core.FindingPrefix)):
 		return cli.Usagef("invalid --source %q", o.source).WithHint("use letters, digits, '-' and '_', as in --source shop; the name entropy is reserved")
 	}
 	c, err := ReadImportRules(o.rules)

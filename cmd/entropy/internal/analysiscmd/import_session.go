@@ -51,9 +51,9 @@ func (s *importSession) begin(ctx context.Context, files []*eventFile) (err erro
 }
 
 // note counts the duplicates among the results of a request.
-func (s *importSession) note(results []entropy.IngestResult, lines []int) {
+func (s *importSession) note(results []analysis.IngestResult, lines []int) {
 	for i := range results {
-		if r := &results[i]; r.Status == entropy.IngestDuplicate {
+		if r := &results[i]; r.Status == analysis.IngestDuplicate {
 			if s.shared[r.Import]++; r.Differs != "" && s.differs == "" {
 				s.differs, s.differsFrom = fmt.Sprintf("%s, line %d: %s", s.File, lines[i], r.Differs), r.Import
 			}

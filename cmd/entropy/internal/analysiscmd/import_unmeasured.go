@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
@@ -36,7 +36,7 @@ func (f *eventFile) readsUnmeasured(rec records.Record) bool {
 }
 
 // normalizeUnmeasured maps and counts a record that the detected columns made invalid for the given reason.
-func (f *eventFile) normalizeUnmeasured(e *records.Event, why error) (entropy.Observation, bool, error) {
+func (f *eventFile) normalizeUnmeasured(e *records.Event, why error) (analysis.Observation, bool, error) {
 	u := &f.unmeasured
 	if u.count++; u.count == 1 {
 		u.first = fmt.Sprintf("line %d: %v", e.Line, why)

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/actioncmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -47,7 +48,7 @@ func ledgerEventsCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		var page entropy.LedgerPage
+		var page analysis.LedgerPage
 		if err := a.ListByEntity(ctx, &f.Entity, func() (int, error) {
 			page, err = in.Ledger(ctx, f)
 			return len(page.Entries), err
@@ -83,7 +84,7 @@ func ledgerShowCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-func entryTable(entries []entropy.LedgerEntry) *cli.Table {
+func entryTable(entries []analysis.LedgerEntry) *cli.Table {
 	t := new(cli.Table)
 	t.Row("ROW", "TIME", "TYPE", "ENTITY", "ORIGIN", "ATTRS")
 	for i := range entries {
@@ -123,7 +124,7 @@ func deadListCommand(a *cli.App) *cobra.Command {
 		if n := len(letters); n > 0 {
 			defer a.NoteLimit(n, cmp.Or(limit, 100), fmt.Sprint("continue with --after ", letters[n-1].ID))
 		}
-		return cli.List(a, letters, func(all []entropy.DeadItem) *cli.Table {
+		return cli.List(a, letters, func(all []analysis.DeadItem) *cli.Table {
 			t := new(cli.Table)
 			t.Row("ID", "RECEIVED", "COUNT", "ORIGIN", "REASON", "RAW")
 			for _, d := range all {
@@ -181,7 +182,7 @@ func deadReplayCommand(a *cli.App) *cobra.Command {
 		replay := func(id int64) error {
 			r, err := in.ReplayDeadItem(ctx, id)
 			if err == nil {
-				total.add([]entropy.IngestResult{r}, func(int) string { return "" })
+				total.add([]analysis.IngestResult{r}, func(int) string { return "" })
 			}
 			return err
 		}

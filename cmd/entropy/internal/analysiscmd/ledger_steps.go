@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -24,7 +24,7 @@ The numbers come from ClickHouse if it is configured and reachable, and otherwis
 embedded ledger. For the same period, both give the same results; see docs/analysis/ledger.md.`
 
 // stepFlags registers the flags that filter steps. The returned function parses the time flags into f.
-func stepFlags(c *cobra.Command, f *entropy.StepFilter) (read func() error) {
+func stepFlags(c *cobra.Command, f *analysis.StepFilter) (read func() error) {
 	s := c.Flags()
 	s.StringVar(&f.Entity, "entity", "", "filter by entity, given as `KIND:ID`")
 	s.StringVar(&f.Step, "step", "", "filter by `STEP`; for a transition, its second step")
@@ -35,7 +35,7 @@ func stepFlags(c *cobra.Command, f *entropy.StepFilter) (read func() error) {
 }
 
 func ledgerStepsCommand(a *cli.App) *cobra.Command {
-	var f entropy.StepFilter
+	var f analysis.StepFilter
 	c := &cobra.Command{Use: "steps", Short: "Show event counts and latency entropy for each step", Long: ledgerStepsLong, Args: cli.Argument(0, 0, ""),
 		Example: "  entropy ledger steps --entity order:7\n  entropy ledger steps --from 2026-01-31T00:00:00Z -o json"}
 	read := stepFlags(c, &f)
@@ -57,7 +57,7 @@ func ledgerStepsCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-func stepsTable(all []entropy.StepCounts) *cli.Table {
+func stepsTable(all []analysis.StepCounts) *cli.Table {
 	t := new(cli.Table)
 	t.Row("ENTITY", "STEP", "EVENTS", "TIMED", "BITS", "HOURS", "NORMAL")
 	for i := range all {
@@ -75,7 +75,7 @@ func stepsTable(all []entropy.StepCounts) *cli.Table {
 }
 
 func ledgerTransitionsCommand(a *cli.App) *cobra.Command {
-	var f entropy.StepFilter
+	var f analysis.StepFilter
 	c := &cobra.Command{Use: "transitions", Short: "Count the transitions between steps", Args: cli.Argument(0, 0, ""),
 		Long: "Count how often one step followed another within a case (correlation_id), by entity. " +
 			"An\nevent that is older than the latest event of its case does not count as a transition.", Example: "  entropy ledger transitions --entity 'job:*'"}
@@ -93,7 +93,7 @@ func ledgerTransitionsCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		defer a.NoteLimit(len(all), cmp.Or(f.Limit, 1000), "raise --limit, or add a filter")
-		return cli.List(a, all, func(all []entropy.TransitionCount) *cli.Table {
+		return cli.List(a, all, func(all []analysis.TransitionCount) *cli.Table {
 			t := new(cli.Table)
 			t.Row("ENTITY", "FROM", "TO", "COUNT")
 			for _, x := range all {

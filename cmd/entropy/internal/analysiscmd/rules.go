@@ -13,6 +13,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/rule"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -51,7 +53,7 @@ func rulesShowCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		i := slices.IndexFunc(r.Rules, func(x entropy.RuleStatus) bool { return x.Name == args[0] })
+		i := slices.IndexFunc(r.Rules, func(x analysis.RuleStatus) bool { return x.Name == args[0] })
 		if i < 0 {
 			return entropy.Errorf(entropy.CodeNotFound, "rule %q not found", args[0]).WithHint("list the rules with: entropy rules ls")
 		}
@@ -69,7 +71,7 @@ func rulesShowCommand(a *cli.App) *cobra.Command {
 const fewHeldBack = 10
 
 // drawHeldBack prints the last n anomalies for which a safeguard kept each rule from firing.
-func drawHeldBack(a *cli.App, rules []entropy.RuleStatus, n int) error {
+func drawHeldBack(a *cli.App, rules []analysis.RuleStatus, n int) error {
 	t, rows := new(cli.Table), 0
 	t.Row("AT", "RULE", "SAFEGUARD", "ENTITY", "STEP", "CHANNEL", "CASE")
 	for i := range rules {
@@ -86,13 +88,13 @@ func drawHeldBack(a *cli.App, rules []entropy.RuleStatus, n int) error {
 }
 
 // warnOfRules prints what valid rules probably do by mistake.
-func warnOfRules(a *cli.App, rules []entropy.RuleStatus) {
+func warnOfRules(a *cli.App, rules []analysis.RuleStatus) {
 	for _, warning := range rule.Warnings(rules) {
 		a.Notef("%s", cli.Printable(warning))
 	}
 }
 
-func drawRules(a *cli.App, r *entropy.RuleReport) error {
+func drawRules(a *cli.App, r *analysis.RuleReport) error {
 	if r.Problem != "" {
 		a.Notef("the changed rules file is invalid, so the previous rules still apply: %s", cli.PrintableLines(r.Problem))
 	}
@@ -124,7 +126,7 @@ func drawRules(a *cli.App, r *entropy.RuleReport) error {
 }
 
 // drawHarm prints the observed effects of the rules' actions, and their precision and recall.
-func drawHarm(a *cli.App, r *entropy.RuleReport) error {
+func drawHarm(a *cli.App, r *analysis.RuleReport) error {
 	if len(r.Harm) > 0 {
 		t := new(cli.Table)
 		t.Row("RULE", "COMMAND", "KIND", "BETTER", "WORSE", "SAME", "EVIDENCE OF HARM", "")
@@ -177,7 +179,7 @@ func causes(m map[string]int64) string {
 
 // states summarizes the entities for which a rule is in a state other than idle. It names the first with its state, and
 // counts the others.
-func states(all []entropy.RuleEntityState) string {
+func states(all []analysis.RuleEntityState) string {
 	if len(all) == 0 {
 		return "-"
 	}
@@ -191,7 +193,7 @@ func states(all []entropy.RuleEntityState) string {
 func rulesResetCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "reset RULE", Short: "Restore a rule that was demoted for harmful actions", Args: cli.Argument(1, 1, "a rule name")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		if err := entropy.ValidateID("rule", args[0]); err != nil {
+		if err := core.ValidateID("rule", args[0]); err != nil {
 			return err
 		}
 		rules, err := a.Connect()

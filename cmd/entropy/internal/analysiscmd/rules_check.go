@@ -12,6 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/rule"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -133,9 +135,9 @@ func sampleRows() []rule.Row {
 	add("order:*", "*", "transition", "changed", "", 40)
 	add("queue:default", "claimed", "location", "slower", "", 35)
 	for _, peer := range [][3]string{{"worker:w2", entropy.ChannelFailing, "worse"},
-		{"worker:w3", entropy.ChannelSlow, "slower"}, {"job:4", entropy.ChannelStuck, "slower"}, {"worker:w4", entropy.ChannelFast, "faster"}} {
+		{"worker:w3", entropy.ChannelSlow, "slower"}, {"job:4", analysis.ChannelStuck, "slower"}, {"worker:w4", analysis.ChannelFast, "faster"}} {
 		add(peer[0], "attempt", peer[1], peer[2], "", 27)
-		rows[len(rows)-1].Event.Tags = map[string]string{"tenant": entropy.DefaultTenant, "restart": "true", "assignment": "a1"}
+		rows[len(rows)-1].Event.Tags = map[string]string{"tenant": jobs.DefaultTenant, "restart": "true", "assignment": "a1"}
 	}
 	add("source:nas1", "events", "silent", "", "", 24)
 	return rows

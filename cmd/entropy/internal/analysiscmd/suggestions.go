@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -22,8 +24,8 @@ func suggestionsCommand(a *cli.App) *cobra.Command {
 	c.Use, c.Short, c.Long = "suggestions", "List, accept and dismiss suggested actions", suggestionsLong
 	c.Example = "  entropy suggestions --state open\n  entropy suggestions accept sug-4bb8…"
 	c.AddCommand(suggestionsListCommand(a), suggestionsShowCommand(a),
-		answerCommand(a, "accept", "Accept suggestions and request their actions", entropy.RuleService.AcceptSuggestion),
-		answerCommand(a, "dismiss", "Dismiss suggestions", entropy.RuleService.DismissSuggestion))
+		answerCommand(a, "accept", "Accept suggestions and request their actions", analysis.RuleService.AcceptSuggestion),
+		answerCommand(a, "dismiss", "Dismiss suggestions", analysis.RuleService.DismissSuggestion))
 	return c
 }
 
@@ -37,7 +39,7 @@ func suggestionsListCommand(a *cli.App) *cobra.Command {
 	s.StringVar(&f.Entity, "entity", "", "filter by entity, given as `KIND:ID`")
 	s.IntVar(&f.Limit, "limit", 100, "list at most `N` suggestions, up to 1000")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
-		f.State = entropy.SuggestionState(state)
+		f.State = analysis.SuggestionState(state)
 		rules, err := a.Connect()
 		if err != nil {
 			return err
@@ -64,7 +66,7 @@ func suggestionsShowCommand(a *cli.App) *cobra.Command {
 				WithHint("list the suggestions with: entropy suggestions ls")
 		}
 		s, action := &all[i], ""
-		if s.State == entropy.SuggestionRequested {
+		if s.State == analysis.SuggestionRequested {
 			action = string(s.ActionID)
 		}
 		mode, state, command := suggestionWords(s)
@@ -86,11 +88,11 @@ func suggestionTable(all []entropy.Suggestion, now time.Time) *cli.Table {
 	return t
 }
 
-func answerCommand(a *cli.App, verb, short string, do func(entropy.RuleService, context.Context, string) (entropy.Suggestion, error)) *cobra.Command {
+func answerCommand(a *cli.App, verb, short string, do func(analysis.RuleService, context.Context, string) (entropy.Suggestion, error)) *cobra.Command {
 	c := &cobra.Command{Use: verb + " ID…", Short: short, Args: cli.Argument(1, 100, "a suggestion ID")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		for _, id := range args {
-			if err := entropy.ValidateID("suggestion", id); err != nil {
+			if err := core.ValidateID("suggestion", id); err != nil {
 				return err
 			}
 		}
@@ -104,7 +106,7 @@ func answerCommand(a *cli.App, verb, short string, do func(entropy.RuleService, 
 				return err
 			}
 			if err := a.One(s, func() error {
-				if s.State == entropy.SuggestionRequested {
+				if s.State == analysis.SuggestionRequested {
 					return a.Printf("%s\n", s.ActionID)
 				}
 				return a.Printf("%s is %s\n", s.ID, s.State)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
@@ -91,13 +92,13 @@ func surpriseListCommand(a *cli.App) *cobra.Command {
 
 // drawFound prints anomalies, up to the given limit. It groups those with a common cause, unless the "each" argument is true.
 func drawFound(a *cli.App, all []entropy.Deviation, most int, each bool) error {
-	var groups []entropy.DeviationGroup
+	var groups []analysis.DeviationGroup
 	if each {
 		for _, d := range all {
-			groups = append(groups, entropy.DeviationGroup{Deviation: d, Count: 1})
+			groups = append(groups, analysis.DeviationGroup{Deviation: d, Count: 1})
 		}
 	} else {
-		groups = entropy.GroupDeviations(all)
+		groups = analysis.GroupDeviations(all)
 	}
 	if n := len(groups) - most; n > 0 {
 		a.Notef("%d more not shown; raise --limit to see them", n)
@@ -110,7 +111,7 @@ func drawFound(a *cli.App, all []entropy.Deviation, most int, each bool) error {
 }
 
 // groupSuffix returns a suffix that gives the size and time range of a group, or "" for a single anomaly.
-func groupSuffix(g *entropy.DeviationGroup) string {
+func groupSuffix(g *analysis.DeviationGroup) string {
 	switch {
 	case g.Count < 2:
 		return ""
@@ -162,7 +163,7 @@ func noteUnknownEntity(ctx context.Context, a *cli.App, service entropy.EntropyS
 const tableWidth = 110
 
 // drawDeviations prints each anomaly on several lines, for terminals that are too narrow for the table.
-func drawDeviations(a *cli.App, all []entropy.DeviationGroup, width int) error {
+func drawDeviations(a *cli.App, all []analysis.DeviationGroup, width int) error {
 	for i := range all {
 		d := &all[i].Deviation
 		lines := []string{fmt.Sprintf("%s bits  %s  %s", cli.Decimal(d.Bits, 1), cli.Printable(d.EntityID), cli.Printable(d.Step)),
@@ -240,13 +241,13 @@ func printNoAnomalies(ctx context.Context, a *cli.App, service entropy.EntropySe
 	if err != nil {
 		return err
 	}
-	if st.State == entropy.EntropyRebuilding {
+	if st.State == analysis.EntropyRebuilding {
 		return a.Printf("no results yet: the analyzer is replaying the ledger, row %d of %d\n", st.Row, st.LastRow)
 	}
 	return a.Printf("no anomalies in %d events of %d series; system entropy %.2f bits per event\n", st.Health.Events, st.Health.Series, st.Phi)
 }
 
-func deviationTable(all []entropy.DeviationGroup) *cli.Table {
+func deviationTable(all []analysis.DeviationGroup) *cli.Table {
 	t := new(cli.Table)
 	t.Row("BITS", "ENTITY", "STEP", "CHANNEL", "WHEN", "STATE", "WHY")
 	for i := range all {

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -33,7 +34,7 @@ func surpriseAdoptCommand(a *cli.App) *cobra.Command {
 		if err := service.Adopt(ctx, args[0], args[1], reason); err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(open, func(d entropy.Deviation) bool { return d.Step == args[1] || entropy.IsPeerChannel(d.Channel) }) {
+		if !slices.ContainsFunc(open, func(d entropy.Deviation) bool { return d.Step == args[1] || analysis.IsPeerChannel(d.Channel) }) {
 			a.Notef("this step has no open anomaly, so only recent ones are accepted; a change that has raised no alarm yet can still raise one")
 		}
 		if slices.ContainsFunc(open, func(d entropy.Deviation) bool {

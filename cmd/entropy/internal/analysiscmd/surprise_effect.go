@@ -7,6 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/actioncmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
@@ -16,7 +18,7 @@ shows it for the affected kinds of entity, and for all others as a control group
 change means that events became less surprising.`
 
 func surpriseEffectCommand(a *cli.App) *cobra.Command {
-	var q entropy.EffectQuery
+	var q analysis.EffectQuery
 	var at string
 	c := &cobra.Command{Use: "effect [ACTION]", Short: "Compare the system entropy before and after an action",
 		Long: effectLong, Args: cli.Argument(0, 1, "an action's ID"),
@@ -61,7 +63,7 @@ func surpriseEffectCommand(a *cli.App) *cobra.Command {
 }
 
 // momentOf sets q.At to the time an action finished, and defaults q.Kinds to the kind of its target.
-func momentOf(ctx context.Context, service cli.Client, id string, q *entropy.EffectQuery) error {
+func momentOf(ctx context.Context, service cli.Client, id string, q *analysis.EffectQuery) error {
 	action, err := actioncmd.ParseActionID(id)
 	if err != nil {
 		return err
@@ -77,7 +79,7 @@ func momentOf(ctx context.Context, service cli.Client, id string, q *entropy.Eff
 	if kind, _ := entropy.SplitEntity(info.Target); kind != "" && len(q.Kinds) == 0 {
 		q.Kinds = []string{kind}
 		if kind == entropy.KindJob { // the analyzer tracks jobs by name, queue and worker, not individually
-			q.Kinds = []string{"jobs", "queue", entropy.KindWorker}
+			q.Kinds = []string{"jobs", "queue", core.KindWorker}
 		}
 	}
 	return nil

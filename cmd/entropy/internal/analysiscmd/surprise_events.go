@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
 	"github.com/entropy-fabric/entropy/internal/analysis/openrows"
@@ -61,7 +62,7 @@ func (f *offlineFlags) muteOffline(ctx context.Context, a *cli.App, service entr
 		return err
 	}
 	for _, m := range c.Mutes {
-		if _, err := service.(entropy.MuteService).Mute(ctx, m); err != nil {
+		if _, err := service.(analysis.MuteService).Mute(ctx, m); err != nil {
 			return err
 		}
 	}

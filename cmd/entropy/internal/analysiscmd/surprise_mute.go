@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/calendar"
 )
@@ -25,7 +25,7 @@ events that have changed.
   entropy surprise mute --calendar holidays.ics`
 
 func surpriseMuteCommand(a *cli.App) *cobra.Command {
-	var m entropy.EntropyMute
+	var m analysis.EntropyMute
 	var from, until, file, zone string
 	var long time.Duration
 	c := &cobra.Command{Use: "mute [ENTITY [STEP]]", Short: "Mute anomalies for a period", Long: muteLong, Args: cli.Argument(0, 2, "an entity and a step")}
@@ -58,7 +58,7 @@ func surpriseMuteCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		noteUnknownEntity(ctx, a, service, m.Entity)
-		return listMutes(a, []entropy.EntropyMute{m})
+		return listMutes(a, []analysis.EntropyMute{m})
 	})
 }
 
@@ -83,8 +83,8 @@ func muteSpan(from, until string, long time.Duration, now time.Time) (begin, end
 }
 
 // listMutes prints mutes. The NEXT column shows each mute's next start, in its own time zone.
-func listMutes(a *cli.App, all []entropy.EntropyMute) error {
-	return cli.List(a, all, func(all []entropy.EntropyMute) *cli.Table {
+func listMutes(a *cli.App, all []analysis.EntropyMute) error {
+	return cli.List(a, all, func(all []analysis.EntropyMute) *cli.Table {
 		t, now := new(cli.Table), a.Now()
 		t.Row("ID", "ENTITY", "STEP", "FROM", "UNTIL", "REPEAT", "ZONE", "NEXT", "REASON")
 		for i := range all {

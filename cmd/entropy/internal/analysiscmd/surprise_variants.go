@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
 	"github.com/entropy-fabric/entropy/actors/analyzer/paths"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/analysis/openrows"
 )
@@ -28,10 +29,10 @@ func surpriseVariantsCommand(a *cli.App) *cobra.Command {
 		Example: "  entropy surprise variants order\n  entropy surprise variants jobs:build\n  entropy surprise variants --events orders.csv"}
 	var offline offlineFlags
 	offline.register(c.Flags())
-	c.Flags().IntVar(&most, "limit", entropy.DefaultVariants, "show the `N` most frequent variants")
+	c.Flags().IntVar(&most, "limit", analysis.DefaultVariants, "show the `N` most frequent variants")
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		if most < 1 || most > entropy.MaxVariants {
-			return cli.Usagef("--limit must be from 1 to %d, not %d", entropy.MaxVariants, most)
+		if most < 1 || most > analysis.MaxVariants {
+			return cli.Usagef("--limit must be from 1 to %d, not %d", analysis.MaxVariants, most)
 		}
 		x, err := casesOf(ctx, a, &offline, strings.TrimSuffix(strings.Join(args, ""), ":"), most)
 		if err != nil {
@@ -42,7 +43,7 @@ func surpriseVariantsCommand(a *cli.App) *cobra.Command {
 }
 
 // casesOf returns a summary of an entity's cases, from the control plane or from local files.
-func casesOf(ctx context.Context, a *cli.App, offline *offlineFlags, entity string, most int) (x entropy.EntropyCases, err error) {
+func casesOf(ctx context.Context, a *cli.App, offline *offlineFlags, entity string, most int) (x analysis.EntropyCases, err error) {
 	if len(offline.files) > 0 {
 		return fileCases(ctx, a, offline, entity, most)
 	}
@@ -57,7 +58,7 @@ func casesOf(ctx context.Context, a *cli.App, offline *offlineFlags, entity stri
 }
 
 // fileCases summarizes the cases in local files, filtered by entity if it is not empty.
-func fileCases(ctx context.Context, a *cli.App, offline *offlineFlags, entity string, most int) (entropy.EntropyCases, error) {
+func fileCases(ctx context.Context, a *cli.App, offline *offlineFlags, entity string, most int) (analysis.EntropyCases, error) {
 	type step struct {
 		at   time.Time
 		name string
@@ -75,10 +76,10 @@ func fileCases(ctx context.Context, a *cli.App, offline *offlineFlags, entity st
 		}
 		steps[i] = append(steps[i], step{e.TS, e.Step()})
 	})); err != nil {
-		return entropy.EntropyCases{}, err
+		return analysis.EntropyCases{}, err
 	}
 	if len(ids) == 0 {
-		return entropy.EntropyCases{}, cli.Usagef("the file contains no matching cases").
+		return analysis.EntropyCases{}, cli.Usagef("the file contains no matching cases").
 			WithHint("a case is a set of events with the same correlation_id; map that field with --normalize")
 	}
 	cases := make([]paths.Case, len(ids))
@@ -92,7 +93,7 @@ func fileCases(ctx context.Context, a *cli.App, offline *offlineFlags, entity st
 }
 
 // drawCases prints the durations of cases, the time spent between steps, and the most common step sequences.
-func drawCases(a *cli.App, x *entropy.EntropyCases) error {
+func drawCases(a *cli.App, x *analysis.EntropyCases) error {
 	words := func(ms int64) string { return detect.Words(time.Duration(ms) * time.Millisecond) }
 	if err := a.Printf("%d cases: median duration %s, p90 %s\n\n", x.Cases, words(x.P50), words(x.P90)); err != nil {
 		return err

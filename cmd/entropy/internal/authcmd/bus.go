@@ -7,7 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
@@ -39,7 +40,7 @@ func busPermissionsCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringSliceVar(&sources, "nats-source", nil,
 		"let sources publish on events.normalized.`TOKEN`.>, like the same flag of entropy control (repeatable)")
 	return a.Command(c, func(ctx context.Context, args []string) (err error) {
-		var specs []entropy.TokenSpec
+		var specs []auth.TokenSpec
 		if len(args) > 0 {
 			specs, err = busUsers(args)
 		} else {
@@ -57,10 +58,10 @@ func busPermissionsCommand(a *cli.App) *cobra.Command {
 }
 
 // busUsers parses arguments of the form ROLE:NAME[:COMMAND,...].
-func busUsers(args []string) (specs []entropy.TokenSpec, err error) {
+func busUsers(args []string) (specs []auth.TokenSpec, err error) {
 	for _, arg := range args {
 		part := append(strings.SplitN(arg, ":", 3), "", "")
-		s := entropy.TokenSpec{Role: entropy.Role(part[0]), Name: part[1]}
+		s := auth.TokenSpec{Role: core.Role(part[0]), Name: part[1]}
 		if part[2] != "" {
 			s.Commands = strings.Split(part[2], ",")
 		}
@@ -70,7 +71,7 @@ func busUsers(args []string) (specs []entropy.TokenSpec, err error) {
 		if err := s.Validate(); err != nil {
 			return nil, err
 		}
-		if slices.ContainsFunc(specs, func(o entropy.TokenSpec) bool { return o.Name == s.Name }) {
+		if slices.ContainsFunc(specs, func(o auth.TokenSpec) bool { return o.Name == s.Name }) {
 			return nil, cli.Usagef("user %q is given twice", s.Name).WithHint("give each user a different name")
 		}
 		specs = append(specs, s)
@@ -79,7 +80,7 @@ func busUsers(args []string) (specs []entropy.TokenSpec, err error) {
 }
 
 // usersOfBus returns the holders of active bus tokens.
-func usersOfBus(ctx context.Context, a *cli.App) (specs []entropy.TokenSpec, err error) {
+func usersOfBus(ctx context.Context, a *cli.App) (specs []auth.TokenSpec, err error) {
 	service, err := a.Connect()
 	if err != nil {
 		return nil, err
@@ -89,8 +90,8 @@ func usersOfBus(ctx context.Context, a *cli.App) (specs []entropy.TokenSpec, err
 		return nil, err
 	}
 	for _, t := range tokens {
-		if t.Role.OnBus() && t.State == entropy.TokenActive {
-			specs = append(specs, entropy.TokenSpec{Role: t.Role, Name: t.Name, Commands: t.Commands})
+		if t.Role.OnBus() && t.State == auth.TokenActive {
+			specs = append(specs, auth.TokenSpec{Role: t.Role, Name: t.Name, Commands: t.Commands})
 		}
 	}
 	return specs, nil

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -38,15 +38,15 @@ func caRotateCommand(a *cli.App) *cobra.Command {
 		Long:      caRotateLong,
 		Example:   "  entropy ca rotate start\n  entropy ca rotate finish",
 		Args:      cli.Argument(0, 1, "start or finish"),
-		ValidArgs: []string{string(entropy.AuthorityStart), string(entropy.AuthorityFinish)},
+		ValidArgs: []string{string(auth.AuthorityStart), string(auth.AuthorityFinish)},
 	}
 	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {
-		var state entropy.AuthorityState
+		var state auth.AuthorityState
 		var err error
 		if len(args) == 0 {
 			state, err = service.Authority(ctx)
 		} else {
-			r := entropy.AuthorityRotationRequest{Phase: entropy.AuthorityPhase(args[0])}
+			r := auth.AuthorityRotationRequest{Phase: auth.AuthorityPhase(args[0])}
 			if err = r.Validate(); err == nil {
 				state, err = service.RotateAuthority(ctx, r.Phase)
 			}
@@ -71,7 +71,7 @@ func noteCertificates(ctx context.Context, a *cli.App, started bool) error {
 	tokens, err := service.Tokens(ctx)
 	var holders []string
 	for i := range tokens {
-		if t := &tokens[i]; t.Certificates > 0 && t.State == entropy.TokenActive {
+		if t := &tokens[i]; t.Certificates > 0 && t.State == auth.TokenActive {
 			holders = append(holders, cli.Printable(cmp.Or(t.Name, "token "+t.ID)))
 		}
 	}
@@ -87,7 +87,7 @@ func noteCertificates(ctx context.Context, a *cli.App, started bool) error {
 	return nil
 }
 
-func printAuthority(a *cli.App, s entropy.AuthorityState) error {
+func printAuthority(a *cli.App, s auth.AuthorityState) error {
 	t := new(cli.Table)
 	t.Row("current", s.Pin)
 	t.Row("expires", s.NotAfter.UTC().Format(time.DateOnly))

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/connect"
@@ -38,17 +39,17 @@ func caIssueCommand(a *cli.App) *cobra.Command {
 		Args: cli.Argument(0, 0, ""),
 	}
 	c.Flags().StringVar(&out, "out", ".", "write the files to `DIR`")
-	cli.DurationVar(c.Flags(), &ttl, "ttl", entropy.MaxCertificateLife, "lifetime of the certificate, at most 90d")
+	cli.DurationVar(c.Flags(), &ttl, "ttl", auth.MaxCertificateLife, "lifetime of the certificate, at most 90d")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		conf, err := a.Finder().Client()
 		if err != nil {
 			return err
 		}
 		conf.Certificate = nil
-		var issued entropy.Certificate
+		var issued auth.Certificate
 		files := &identity.ClientCertificate{KeyFile: filepath.Join(out, identity.ClientKeyFile), CertFile: filepath.Join(out, identity.ClientCertFile),
 			Fetch: func(ctx context.Context, csr string) (string, error) {
-				issued, err = connect.Certify(ctx, conf, entropy.CertificateRequest{CSR: csr, TTL: entropy.Duration(ttl)})
+				issued, err = connect.Certify(ctx, conf, auth.CertificateRequest{CSR: csr, TTL: entropy.Duration(ttl)})
 				return issued.Certificate, err
 			}}
 		if err := files.Renew(ctx); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/connect"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
@@ -138,8 +139,8 @@ func whoamiCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-func nameOf(who entropy.SessionInfo, server string) string {
-	if who.Role != entropy.RolePerson {
+func nameOf(who core.SessionInfo, server string) string {
+	if who.Role != core.RolePerson {
 		return fmt.Sprintf("%s token %s at %s", who.Role, who.Name, server)
 	}
 	return strings.TrimSpace(fmt.Sprintf("%s, %s of tenant %s at %s", who.Name, who.Level, who.Tenant, server))

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -37,7 +37,7 @@ func PairCommand(a *cli.App) *cobra.Command {
 				return err
 			}
 			now := a.Now()
-			return cli.List(a, waiting, func(ps []entropy.Pairing) *cli.Table { return pairTable(ps, now) })
+			return cli.List(a, waiting, func(ps []auth.Pairing) *cli.Table { return pairTable(ps, now) })
 		}
 		p, err := service.ConfirmPairing(ctx, args[0])
 		if err != nil {
@@ -49,7 +49,7 @@ func PairCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-func pairTable(pairings []entropy.Pairing, now time.Time) *cli.Table {
+func pairTable(pairings []auth.Pairing, now time.Time) *cli.Table {
 	t := new(cli.Table)
 	t.Row("CODE PREFIX", "NAME", "HOST", "ADDRESS", "WAITING", "CONFIRMED")
 	for i := range pairings {

@@ -6,6 +6,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -38,9 +40,9 @@ func RemoveWorkerCommand(a *cli.App) *cobra.Command {
 
 // endWorkerCommand configures c to call the end function on a worker, and then to print the worker's name and host using format.
 func endWorkerCommand(a *cli.App, c *cobra.Command,
-	end func(cli.Client, context.Context, entropy.WorkerID) (entropy.RevokedWorker, error), format string) *cobra.Command {
+	end func(cli.Client, context.Context, entropy.WorkerID) (auth.RevokedWorker, error), format string) *cobra.Command {
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		if err := entropy.ValidateID("worker name", args[0]); err != nil {
+		if err := core.ValidateID("worker name", args[0]); err != nil {
 			return err
 		}
 		service, err := a.Connect()

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -37,7 +38,7 @@ func RotateKeyCommand(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&noWait, "no-wait", false, "start the rotation or show its progress, without waiting")
 	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, _ []string) error {
 		r, err := service.RotateKey(ctx)
-		for err == nil && !noWait && r.Stage != entropy.KeysSettled {
+		for err == nil && !noWait && r.Stage != auth.KeysSettled {
 			if retry.Sleep(ctx, rotationPollInterval) != nil {
 				err = context.Cause(ctx)
 			} else {
@@ -54,8 +55,8 @@ func RotateKeyCommand(a *cli.App) *cobra.Command {
 // rotationPollInterval is how often rotate-key polls the rotation's progress.
 const rotationPollInterval = 250 * time.Millisecond
 
-func printRotation(a *cli.App, r entropy.KeyRotation) error {
-	if r.Stage != entropy.KeysSettled {
+func printRotation(a *cli.App, r auth.KeyRotation) error {
+	if r.Stage != auth.KeysSettled {
 		return a.Printf("the new key is %s; waiting for %s\n", r.Stage, workerNames(r.Waiting))
 	}
 	if len(r.Behind) > 0 {

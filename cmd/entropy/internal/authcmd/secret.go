@@ -11,6 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/host/terminal"
 )
@@ -39,7 +42,7 @@ standard input or a file. Trailing newlines are removed. The value is limited to
 and must not contain a NUL byte.`
 
 func secretSetCommand(a *cli.App) *cobra.Command {
-	var v entropy.SecretValue
+	var v auth.SecretValue
 	var file string
 	c := &cobra.Command{
 		Use:   "set NAME",
@@ -52,12 +55,12 @@ func secretSetCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&file, "from", "", "read the value from `FILE`")
 	c.Flags().StringVar(&v.Tenant, "tenant", "", secretTenant)
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		err := entropy.ValidateID("secret", args[0])
+		err := core.ValidateID("secret", args[0])
 		if err == nil {
 			v.Value, err = askSecret(a, args[0], file)
 		}
 		if err == nil {
-			v.Value, err = entropy.SecretText(v.Value)
+			v.Value, err = auth.SecretText(v.Value)
 		}
 		if err != nil {
 			return err
@@ -92,7 +95,7 @@ func askSecret(a *cli.App, name, file string) ([]byte, error) {
 		fmt.Fprintln(a.Stderr)
 		return []byte(text), err
 	}
-	b, err := io.ReadAll(io.LimitReader(in, entropy.MaxSecret+3)) // room for CRLF, plus one byte to detect an oversized value
+	b, err := io.ReadAll(io.LimitReader(in, jobs.MaxSecret+3)) // room for CRLF, plus one byte to detect an oversized value
 	if err != nil {
 		return nil, cli.Usagef("cannot read the value: %v", err)
 	}
@@ -106,7 +109,7 @@ func secretListCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return cli.List(a, all, func(all []entropy.SecretInfo) *cli.Table {
+		return cli.List(a, all, func(all []auth.SecretInfo) *cli.Table {
 			t := new(cli.Table)
 			t.Row("NAME", "TENANT", "SET BY", "SET AT")
 			for _, s := range all {
@@ -127,7 +130,7 @@ func secretShowCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			tenant = cmp.Or(who.Tenant, entropy.DefaultTenant)
+			tenant = cmp.Or(who.Tenant, jobs.DefaultTenant)
 		}
 		all, err := service.Secrets(ctx)
 		if err != nil {

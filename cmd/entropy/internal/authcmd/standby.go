@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/cluster"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/connect"
@@ -20,7 +21,7 @@ Add --witness WORKER, naming a worker on a third machine, to make failover autom
 Without systemd, see docs/operations/failover.md.`
 
 // inviteStandby creates a standby token. It prints the token, and on standard error the line that uses it.
-func inviteStandby(ctx context.Context, a *cli.App, service cli.Client, spec entropy.TokenSpec) error {
+func inviteStandby(ctx context.Context, a *cli.App, service cli.Client, spec auth.TokenSpec) error {
 	session, err := service.Session(ctx)
 	if err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -49,7 +50,7 @@ To send to named actors, a producer needs --command send_actor:TENANT/KIND for e
 kind. '*' does not include that.`
 
 func tokenCreateCommand(a *cli.App) *cobra.Command {
-	var spec entropy.TokenSpec
+	var spec auth.TokenSpec
 	var ttl time.Duration
 	c := &cobra.Command{
 		Use:   "create",
@@ -75,7 +76,7 @@ func tokenCreateCommand(a *cli.App) *cobra.Command {
 		if spec.Role == "" {
 			return cli.Usagef("--role is required").WithHint("use join for workers, admin for programs, or executor, producer, source or viewer for the bus")
 		}
-		if spec.Role == entropy.RolePerson {
+		if spec.Role == core.RolePerson {
 			return cli.Usagef("this command does not create tokens for people").WithHint("add a user with: entropy user add NAME")
 		}
 		if c.Flags().Changed("uses") && spec.Uses < 1 || c.Flags().Changed("ttl") && ttl <= 0 {
@@ -111,7 +112,7 @@ func tokenListCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-func tokenTable(tokens []entropy.TokenInfo) *cli.Table {
+func tokenTable(tokens []auth.TokenInfo) *cli.Table {
 	t := new(cli.Table)
 	t.Row("ID", "ROLE", "NAME", "STATE", "COMMANDS", "USES", "REFUSED", "EXPIRES", "CREATED", "NOTE")
 	for i := range tokens {
@@ -136,7 +137,7 @@ func tokenShowCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		i := slices.IndexFunc(tokens, func(k entropy.TokenInfo) bool { return k.ID == args[0] })
+		i := slices.IndexFunc(tokens, func(k auth.TokenInfo) bool { return k.ID == args[0] })
 		if i < 0 { // do not echo the argument: it may be a secret pasted by mistake
 			return entropy.Errorf(entropy.CodeNotFound, "no token has this ID").WithHint("list the tokens with: entropy token ls")
 		}
@@ -151,7 +152,7 @@ func timeAndUser(t time.Time, user string) string {
 	return t.UTC().Format(time.RFC3339) + " by " + cli.Dash(user)
 }
 
-func tokenState(k *entropy.TokenInfo) string {
+func tokenState(k *auth.TokenInfo) string {
 	if k.FormerUntil == nil {
 		return string(k.State)
 	}
@@ -159,9 +160,9 @@ func tokenState(k *entropy.TokenInfo) string {
 }
 
 // tokenUses returns how many machines have joined with a join or standby token, and "" for other tokens.
-func tokenUses(k *entropy.TokenInfo) string {
+func tokenUses(k *auth.TokenInfo) string {
 	switch {
-	case k.Role != entropy.RoleJoin && k.Role != core.RoleStandby:
+	case k.Role != core.RoleJoin && k.Role != core.RoleStandby:
 		return ""
 	case k.MaxUses > 0:
 		return strconv.Itoa(k.Uses) + " of " + strconv.Itoa(k.MaxUses)
@@ -169,7 +170,7 @@ func tokenUses(k *entropy.TokenInfo) string {
 	return strconv.Itoa(k.Uses)
 }
 
-func tokenExpiry(k *entropy.TokenInfo) string {
+func tokenExpiry(k *auth.TokenInfo) string {
 	if k.ExpiresAt == nil {
 		return "never"
 	}
@@ -177,11 +178,11 @@ func tokenExpiry(k *entropy.TokenInfo) string {
 }
 
 // tokenCommands formats the commands that an executor may run or a producer may request.
-func tokenCommands(k *entropy.TokenInfo) string {
+func tokenCommands(k *auth.TokenInfo) string {
 	switch {
-	case k.Role == entropy.RoleProducer && !k.Limited:
+	case k.Role == core.RoleProducer && !k.Limited:
 		return "* (older token, not limited)"
-	case k.Role == entropy.RoleProducer && len(k.Commands) == 0:
+	case k.Role == core.RoleProducer && len(k.Commands) == 0:
 		return "all but jobs and workers"
 	}
 	return cli.Dash(strings.Join(k.Commands, ","))
@@ -204,9 +205,9 @@ func tokenRotateCommand(a *cli.App) *cobra.Command {
 		Example: "  (umask 077; entropy token rotate 3f9c62d18a0b4e57 --overlap 2h > admin.token)",
 		Args:    cli.Argument(1, 1, "a token ID"),
 	}
-	cli.DurationVar(c.Flags(), &overlap, "overlap", entropy.DefaultOverlap, "how long the old secret stays valid")
+	cli.DurationVar(c.Flags(), &overlap, "overlap", auth.DefaultOverlap, "how long the old secret stays valid")
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		id, r := args[0], entropy.TokenRotation{Overlap: entropy.Duration(overlap)}
+		id, r := args[0], auth.TokenRotation{Overlap: entropy.Duration(overlap)}
 		if err := validTokenID(id); err != nil {
 			return err
 		}
@@ -233,7 +234,7 @@ func tokenRotateCommand(a *cli.App) *cobra.Command {
 
 // validTokenID rejects a malformed token ID, such as the token itself.
 func validTokenID(id string) error {
-	if err := entropy.ValidateID("token", id); err != nil {
+	if err := core.ValidateID("token", id); err != nil {
 		return entropy.AsError(err).WithHint("pass the token's ID, not the token itself; list the IDs with: entropy token ls")
 	}
 	return nil

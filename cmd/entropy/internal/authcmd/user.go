@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/connect"
 	"github.com/entropy-fabric/entropy/internal/rights"
@@ -37,7 +39,7 @@ const userAddLong = `Add a user and print only their token. It cannot be shown a
 it, through entropy login or in the web console.`
 
 func userAddCommand(a *cli.App) *cobra.Command {
-	spec := entropy.TokenSpec{Role: entropy.RolePerson}
+	spec := auth.TokenSpec{Role: core.RolePerson}
 	var ttl time.Duration
 	c := &cobra.Command{
 		Use:   "add NAME",
@@ -48,7 +50,7 @@ func userAddCommand(a *cli.App) *cobra.Command {
   entropy user add carol --role operator`,
 		Args: cli.Argument(1, 1, "a name"),
 	}
-	roleFlag(c, &spec.Level, string(entropy.RoleUser))
+	roleFlag(c, &spec.Level, string(core.RoleUser))
 	c.Flags().StringVar(&spec.Tenant, "tenant", "", "the user's `TENANT` (default: the user's name)")
 	cli.DurationVar(c.Flags(), &ttl, "ttl", 0, "lifetime of the user's token, by the control plane's clock (default: never expires)")
 	c.Flags().StringVar(&spec.Note, "note", "", "free `TEXT`, shown by entropy user ls")
@@ -83,7 +85,7 @@ func userAddCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-func roleFlag(c *cobra.Command, level *entropy.Role, usual string) {
+func roleFlag(c *cobra.Command, level *core.Role, usual string) {
 	c.Flags().StringVar((*string)(level), "role", usual, "the user's `ROLE`: admin, operator, user or viewer")
 }
 
@@ -94,7 +96,7 @@ func userListCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return cli.List(a, people, func(people []entropy.TokenInfo) *cli.Table {
+		return cli.List(a, people, func(people []auth.TokenInfo) *cli.Table {
 			t := new(cli.Table)
 			t.Row("NAME", "ROLE", "TENANT", "CREATED", "EXPIRES", "TOKEN", "NOTE")
 			for i := range people {
@@ -103,7 +105,7 @@ func userListCommand(a *cli.App) *cobra.Command {
 				if p.ExpiresAt != nil {
 					until = p.ExpiresAt.UTC().Format(time.RFC3339)
 				}
-				if p.State == entropy.TokenExpired {
+				if p.State == auth.TokenExpired {
 					until = "expired"
 				}
 				t.Row(cli.Printable(p.Name), string(p.Level), cli.Printable(p.Tenant), p.CreatedAt.UTC().Format(time.RFC3339), until, p.ID, cli.Printable(cli.Dash(p.Note)))
@@ -114,7 +116,7 @@ func userListCommand(a *cli.App) *cobra.Command {
 }
 
 // listUsers returns the users sorted by name, including those whose token has expired.
-func listUsers(ctx context.Context, a *cli.App) ([]entropy.TokenInfo, error) {
+func listUsers(ctx context.Context, a *cli.App) ([]auth.TokenInfo, error) {
 	service, err := a.Connect()
 	if err != nil {
 		return nil, err
@@ -123,29 +125,29 @@ func listUsers(ctx context.Context, a *cli.App) ([]entropy.TokenInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	newest := make(map[string]entropy.TokenInfo)
+	newest := make(map[string]auth.TokenInfo)
 	for _, t := range all { // oldest first
-		if t.Role == entropy.RolePerson && newest[t.Name].State != entropy.TokenActive {
+		if t.Role == core.RolePerson && newest[t.Name].State != auth.TokenActive {
 			newest[t.Name] = t
 		}
 	}
-	all = slices.DeleteFunc(all, func(t entropy.TokenInfo) bool { return t.ID != newest[t.Name].ID || t.State == entropy.TokenIsRevoked })
-	slices.SortFunc(all, func(x, y entropy.TokenInfo) int { return cmp.Compare(x.Name, y.Name) })
+	all = slices.DeleteFunc(all, func(t auth.TokenInfo) bool { return t.ID != newest[t.Name].ID || t.State == auth.TokenIsRevoked })
+	slices.SortFunc(all, func(x, y auth.TokenInfo) int { return cmp.Compare(x.Name, y.Name) })
 	return all, nil
 }
 
 // findUser returns the token of the named user.
-func findUser(ctx context.Context, a *cli.App, name string) (entropy.TokenInfo, error) {
+func findUser(ctx context.Context, a *cli.App, name string) (auth.TokenInfo, error) {
 	people, err := listUsers(ctx, a)
 	if err != nil {
-		return entropy.TokenInfo{}, err
+		return auth.TokenInfo{}, err
 	}
 	for _, p := range people {
 		if p.Name == name {
 			return p, nil
 		}
 	}
-	return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "user %q not found", name).WithHint("list the users with: entropy user ls")
+	return auth.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "user %q not found", name).WithHint("list the users with: entropy user ls")
 }
 
 func userShowCommand(a *cli.App) *cobra.Command {
@@ -161,7 +163,7 @@ func userShowCommand(a *cli.App) *cobra.Command {
 }
 
 func userSetCommand(a *cli.App) *cobra.Command {
-	var change entropy.TokenChange
+	var change auth.TokenChange
 	c := &cobra.Command{
 		Use:     "set NAME",
 		Short:   "Change a user's role or tenant",

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/pages"
@@ -17,7 +19,7 @@ const listedJobs = 20
 
 // noteRemains prints what the holder of a revoked token leaves behind: schedules, kinds, unfinished jobs and unfinished
 // actions.
-func noteRemains(ctx context.Context, a *cli.App, t *entropy.TokenInfo) error {
+func noteRemains(ctx context.Context, a *cli.App, t *auth.TokenInfo) error {
 	service, err := a.Connect()
 	if err != nil {
 		return err
@@ -65,7 +67,7 @@ func noteKinds(ctx context.Context, a *cli.App, service cli.Client, principal st
 }
 
 func noteActions(ctx context.Context, a *cli.App, service cli.Client, principal string) error {
-	f := entropy.ActionFilter{States: slices.DeleteFunc(slices.Clone(entropy.ActionStates), entropy.ActionState.Terminal)}
+	f := entropy.ActionFilter{States: slices.DeleteFunc(slices.Clone(actions.ActionStates), actions.ActionState.Terminal)}
 	for x, err := range pages.Actions(ctx, service.Actions, f) {
 		if err != nil {
 			return err
@@ -93,12 +95,12 @@ func noteSchedules(ctx context.Context, a *cli.App, service cli.Client, principa
 }
 
 // warnOfUsedTenant warns if a new user's default tenant is already in use.
-func warnOfUsedTenant(ctx context.Context, a *cli.App, service cli.Client, user *entropy.TokenInfo) {
+func warnOfUsedTenant(ctx context.Context, a *cli.App, service cli.Client, user *auth.TokenInfo) {
 	jobs, noJobs := service.Jobs(ctx, entropy.JobFilter{Tenant: user.Tenant, Limit: 1})
 	secrets, noSecrets := service.Secrets(ctx)
 	tokens, noTokens := service.Tokens(ctx)
-	if len(jobs.Jobs) > 0 || slices.ContainsFunc(secrets, func(s entropy.SecretInfo) bool { return s.Tenant == user.Tenant }) ||
-		slices.ContainsFunc(tokens, func(t entropy.TokenInfo) bool { return t.ID != user.ID && t.Tenant == user.Tenant }) {
+	if len(jobs.Jobs) > 0 || slices.ContainsFunc(secrets, func(s auth.SecretInfo) bool { return s.Tenant == user.Tenant }) ||
+		slices.ContainsFunc(tokens, func(t auth.TokenInfo) bool { return t.ID != user.ID && t.Tenant == user.Tenant }) {
 		a.Notef("warning: tenant %s already exists, so this user gets its jobs, files, schedules and secrets; for a new one, run: "+
 			"entropy user set %s --tenant NAME", cli.Printable(user.Tenant), cli.Printable(user.Name))
 	} else if err := cmp.Or(noJobs, noSecrets, noTokens); err != nil {

@@ -5,8 +5,12 @@ import (
 	"io"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/api/service"
 )
 
@@ -14,22 +18,22 @@ import (
 // embed this interface. An older control plane returns [entropy.CodeNotFound] for calls that it does not support.
 type Client interface {
 	entropy.Service
-	entropy.ActorService
-	entropy.StateService
-	entropy.AnalyticsService
-	entropy.AttentionService
-	entropy.BatchService
-	entropy.CheckpointArchiver
-	entropy.DiskService
-	entropy.Editor
+	jobs.ActorService
+	jobs.StateService
+	analysis.AnalyticsService
+	service.AttentionService
+	jobs.BatchService
+	jobs.CheckpointArchiver
+	service.DiskService
+	jobs.Editor
 	entropy.EntropyService
 	entropy.IngestService
-	entropy.MuteService
-	entropy.ReplayForcer
-	entropy.Requeuer
-	entropy.RuleService
-	entropy.ScheduleUpdater
-	entropy.TunnelService
+	analysis.MuteService
+	actions.ReplayForcer
+	jobs.Requeuer
+	analysis.RuleService
+	schedules.ScheduleUpdater
+	jobs.TunnelService
 	analysis.ImportService
 	jobs.KindService
 
@@ -37,36 +41,36 @@ type Client interface {
 	ResolveJob(ctx context.Context, ref jobs.Ref) (jobs.Resolved, error)
 	WithRetries() entropy.Service
 
-	ArrayFailures(ctx context.Context, id entropy.JobID, retries bool) (entropy.ArrayFailures, error)
+	ArrayFailures(ctx context.Context, id entropy.JobID, retries bool) (service.ArrayFailures, error)
 	ArrayTable(ctx context.Context, id entropy.JobID, q service.TableQuery) (service.ArrayTable, error)
 	CheckSubmit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error)
-	Commands(ctx context.Context) ([]entropy.CommandInfo, error)
-	DiscardFiles(ctx context.Context, id entropy.JobID) (entropy.DeletedFiles, error)
-	Executors(ctx context.Context) ([]entropy.ExecutorInfo, error)
+	Commands(ctx context.Context) ([]actions.CommandInfo, error)
+	DiscardFiles(ctx context.Context, id entropy.JobID) (service.DeletedFiles, error)
+	Executors(ctx context.Context) ([]actions.ExecutorInfo, error)
 	Kinds(ctx context.Context, tenant string) ([]jobs.ActorKind, error)
-	Members(ctx context.Context) (entropy.MemberList, error)
-	Tenants(ctx context.Context) ([]entropy.TenantInfo, error)
-	Usage(ctx context.Context, q entropy.UsageQuery) (entropy.UsageReport, error)
+	Members(ctx context.Context) (auth.MemberList, error)
+	Tenants(ctx context.Context) ([]service.TenantInfo, error)
+	Usage(ctx context.Context, q service.UsageQuery) (service.UsageReport, error)
 	OpenArtifactAt(ctx context.Context, id entropy.JobID, name string, offset int64) (io.ReadCloser, error)
-	Prune(ctx context.Context, r entropy.PruneRequest) (entropy.PruneReport, error)
-	Pruned(ctx context.Context) (entropy.PruneReport, error)
+	Prune(ctx context.Context, r service.PruneRequest) (service.PruneReport, error)
+	Pruned(ctx context.Context) (service.PruneReport, error)
 
-	Session(ctx context.Context) (entropy.SessionInfo, error)
-	CreateToken(ctx context.Context, spec entropy.TokenSpec) (entropy.CreatedToken, error)
-	Tokens(ctx context.Context) ([]entropy.TokenInfo, error)
-	ChangeToken(ctx context.Context, id string, change entropy.TokenChange) (entropy.TokenInfo, error)
-	RevokeToken(ctx context.Context, id string) (entropy.TokenInfo, error)
-	RotateToken(ctx context.Context, id string, r entropy.TokenRotation) (entropy.CreatedToken, error)
-	Secrets(ctx context.Context) ([]entropy.SecretInfo, error)
-	SetSecret(ctx context.Context, name string, v entropy.SecretValue) (entropy.SecretInfo, error)
-	RemoveSecret(ctx context.Context, name, tenant string) (entropy.SecretInfo, error)
+	Session(ctx context.Context) (core.SessionInfo, error)
+	CreateToken(ctx context.Context, spec auth.TokenSpec) (auth.CreatedToken, error)
+	Tokens(ctx context.Context) ([]auth.TokenInfo, error)
+	ChangeToken(ctx context.Context, id string, change auth.TokenChange) (auth.TokenInfo, error)
+	RevokeToken(ctx context.Context, id string) (auth.TokenInfo, error)
+	RotateToken(ctx context.Context, id string, r auth.TokenRotation) (auth.CreatedToken, error)
+	Secrets(ctx context.Context) ([]auth.SecretInfo, error)
+	SetSecret(ctx context.Context, name string, v auth.SecretValue) (auth.SecretInfo, error)
+	RemoveSecret(ctx context.Context, name, tenant string) (auth.SecretInfo, error)
 
-	Authority(ctx context.Context) (entropy.AuthorityState, error)
-	RotateAuthority(ctx context.Context, phase entropy.AuthorityPhase) (entropy.AuthorityState, error)
-	RotateKey(ctx context.Context) (entropy.KeyRotation, error)
-	KeyRotation(ctx context.Context) (entropy.KeyRotation, error)
-	Pairings(ctx context.Context) ([]entropy.Pairing, error)
-	ConfirmPairing(ctx context.Context, code string) (entropy.Pairing, error)
-	RevokeWorker(ctx context.Context, id entropy.WorkerID) (entropy.RevokedWorker, error)
-	RemoveWorker(ctx context.Context, id entropy.WorkerID) (entropy.RevokedWorker, error)
+	Authority(ctx context.Context) (auth.AuthorityState, error)
+	RotateAuthority(ctx context.Context, phase auth.AuthorityPhase) (auth.AuthorityState, error)
+	RotateKey(ctx context.Context) (auth.KeyRotation, error)
+	KeyRotation(ctx context.Context) (auth.KeyRotation, error)
+	Pairings(ctx context.Context) ([]auth.Pairing, error)
+	ConfirmPairing(ctx context.Context, code string) (auth.Pairing, error)
+	RevokeWorker(ctx context.Context, id entropy.WorkerID) (auth.RevokedWorker, error)
+	RemoveWorker(ctx context.Context, id entropy.WorkerID) (auth.RevokedWorker, error)
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/when"
 )
 
@@ -59,7 +61,7 @@ func Moment(flag, s string, now time.Time) (*time.Time, error) {
 	if s == "" {
 		return nil, nil
 	}
-	if d, err := entropy.ParseDuration(s); err == nil && d >= 0 {
+	if d, err := core.ParseDuration(s); err == nil && d >= 0 {
 		t := now.Add(d).UTC()
 		return &t, nil
 	}
@@ -86,7 +88,7 @@ func (d *duration) Type() string { return "duration" }
 
 // Set implements [pflag.Value].
 func (d *duration) Set(s string) error {
-	v, err := entropy.ParseDuration(s)
+	v, err := core.ParseDuration(s)
 	if err != nil {
 		e := entropy.AsError(err)
 		return errors.New(e.Message + "; " + e.Hint)
@@ -136,7 +138,7 @@ func Amounts(flag string, values []string) (entropy.Resources, error) {
 	}
 	r := make(entropy.Resources, len(pairs))
 	for name, text := range pairs {
-		if err := entropy.ValidateID("resource", name); err != nil {
+		if err := core.ValidateID("resource", name); err != nil {
 			return nil, Usagef("--%s: %v", flag, err)
 		}
 		if r[name], err = Amount("--"+flag+" "+name+"=", text); err != nil {
@@ -151,7 +153,7 @@ func Amount(flag, text string) (entropy.Amount, error) {
 	if strings.HasPrefix(text, ".") {
 		text = "0" + text
 	}
-	n, err := entropy.ParseAmount(text)
+	n, err := jobs.ParseAmount(text)
 	if err != nil {
 		return 0, Usagef("%s%s is not an amount or is too large", flag, text).
 			WithHint("use a value such as %s2, 0.5 or 64G, with up to three decimals and an optional unit: k, M, G, T, Ki, Mi, Gi or Ti", flag)
@@ -181,7 +183,7 @@ func ReadPast(flag, text string, now time.Time, to *time.Time) error {
 	if daysAgo, ok := map[string]int{"today": 0, "yesterday": 1}[text]; ok {
 		year, month, day := now.Local().Date()
 		*to = time.Date(year, month, day-daysAgo, 0, 0, 0, 0, time.Local).UTC()
-	} else if d, err := entropy.ParseDuration(text); err == nil && d >= 0 {
+	} else if d, err := core.ParseDuration(text); err == nil && d >= 0 {
 		*to = now.Add(-d)
 	} else if strings.Trim(text, "-.0123456789") == "" && len(text) < len("20261120") || ReadTime(text, to) != nil {
 		return Usagef("--%s %q is not a duration or a time", flag, text).WithHint("write it as 2h, 3d, yesterday, 2026-11-20 or '2026-11-20 16:42'")

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -96,7 +96,7 @@ func Dash(s string) string {
 }
 
 // FailoverText returns a one-line summary of failover readiness.
-func FailoverText(f *entropy.FailoverStatus) string {
+func FailoverText(f *core.FailoverStatus) string {
 	switch {
 	case !f.Ready:
 		return "not ready: " + Printable(f.Problem)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/jobref"
 )
@@ -34,7 +35,7 @@ func ExactJobRef(ctx context.Context, s Client, j *entropy.Job) string {
 // missing job. An ambiguous ref yields a CodeConflict error.
 func (a *App) ResolveJob(ctx context.Context, s Client, ref string) (entropy.JobID, error) {
 	if ref == "" || jobref.IsGenerated(ref) {
-		return entropy.JobID(ref), entropy.ValidateID("job ID", ref)
+		return entropy.JobID(ref), core.ValidateID("job ID", ref)
 	}
 	found, err := a.resolve(ctx, s, jobs.Ref{Text: ref, Unique: a.uniqueNames, Optional: true})
 	if found.Note != "" {
@@ -47,11 +48,11 @@ func (a *App) ResolveJob(ctx context.Context, s Client, ref string) (entropy.Job
 // It returns any other entity unchanged.
 func (a *App) ResolveEntity(ctx context.Context, s Client, entity string) (string, error) {
 	kind, ref := entropy.SplitEntity(entity)
-	if kind != entropy.KindJob && kind != entropy.KindArray || ref == "" {
+	if kind != entropy.KindJob && kind != jobs.KindArray || ref == "" {
 		return entity, nil
 	}
 	id, err := a.ResolveJob(ctx, s, ref)
-	return entropy.Entity(kind, string(id)), err
+	return core.Entity(kind, string(id)), err
 }
 
 // ListByEntity calls the list function, which must filter by *entity and return the number of items found. If it finds
@@ -110,8 +111,8 @@ func existingIDs(ctx context.Context, s Client, refs []string) map[string]entrop
 	const smallestBatch = 8
 	var plain []entropy.JobID
 	for _, ref := range refs {
-		_, _, short := entropy.Shortened(ref)
-		if !short && !jobref.IsGenerated(ref) && !jobref.IsNumber(ref) && entropy.ValidateID("job ID", ref) == nil {
+		_, _, short := core.Shortened(ref)
+		if !short && !jobref.IsGenerated(ref) && !jobref.IsNumber(ref) && core.ValidateID("job ID", ref) == nil {
 			plain = append(plain, entropy.JobID(ref))
 		}
 	}

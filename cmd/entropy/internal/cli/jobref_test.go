@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -27,7 +30,7 @@ func (*jobList) APILevel() (int, bool) { return 0, true }
 
 func (s *jobList) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error) {
 	s.requests++
-	if _, _, short := entropy.Shortened(string(id)); short && strings.HasPrefix(generated, string(id)) {
+	if _, _, short := core.Shortened(string(id)); short && strings.HasPrefix(generated, string(id)) {
 		id = generated
 	}
 	if i := slices.IndexFunc(s.jobs, func(j *entropy.Job) bool { return j.ID == id }); i >= 0 {
@@ -59,7 +62,7 @@ func TestResolveJob(t *testing.T) {
 		named(generated, 1, "two words"), named("a", 2, "twice"), named("b", 3, "twice"), named("2", 4, "a"),
 		named("arr", 5, "sweep"), named("arr.0", 6, "sweep"), named("arr.3", 7, "sweep"), named("late", 20000001, "1"),
 	}}
-	s.jobs[4].Array = new(entropy.ArraySummary)
+	s.jobs[4].Array = new(jobs.ArraySummary)
 	s.jobs[5].Spec.Array, s.jobs[6].Spec.Array = &entropy.ArrayMember{Of: "arr"}, &entropy.ArrayMember{Of: "arr", Index: 3}
 	for ref, want := range map[string]string{
 		"a": "a", "1": generated, "#2": "a", "5": "arr", "5.3": "arr.3", "#5.3": "arr.3", "5_3": "arr.3", "5_0": "arr.0", "3_1": "3_1", "7": "arr.3",
@@ -99,8 +102,8 @@ func TestResolveJobsSavesRequests(t *testing.T) {
 	}
 }
 
-func (*jobList) Session(context.Context) (entropy.SessionInfo, error) {
-	return entropy.SessionInfo{Role: entropy.RolePerson, Name: "ann"}, nil
+func (*jobList) Session(context.Context) (core.SessionInfo, error) {
+	return core.SessionInfo{Role: core.RolePerson, Name: "ann"}, nil
 }
 
 func TestLastAndRetriedNames(t *testing.T) {
@@ -108,7 +111,7 @@ func TestLastAndRetriedNames(t *testing.T) {
 		return &entropy.Job{ID: id, Principal: "person:" + user, Spec: entropy.JobSpec{Name: name, RetryOf: retryOf}}
 	}
 	scheduled, member := job("cron", "", "", "ann"), job("arr.0", "", "sweep", "ann")
-	scheduled.Spec.Labels, member.Spec.Array = map[string]string{entropy.LabelSchedule: "nightly"}, &entropy.ArrayMember{Of: "arr"}
+	scheduled.Spec.Labels, member.Spec.Array = map[string]string{schedules.LabelSchedule: "nightly"}, &entropy.ArrayMember{Of: "arr"}
 	s := &jobList{jobs: []*entropy.Job{job("other", "", "", "bob"), scheduled,
 		job("c", "b", "chain", "ann"), job("b", "a", "chain", "ann"), job("a", "", "chain", "ann"),
 		job("q", "gone", "pruned", "ann"), job("p", "gone", "pruned", "ann"), job("again", "arr.0", "sweep", "ann"), member}}

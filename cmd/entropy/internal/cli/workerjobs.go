@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
@@ -18,5 +19,5 @@ func JobsOn(ctx context.Context, service Client, id entropy.WorkerID) ([]*entrop
 // counts.
 func runsOn(j *entropy.Job, id entropy.WorkerID) bool {
 	a := j.LastAttempt() // the API does not send Job.Lease
-	return a != nil && (a.WorkerID == id || slices.ContainsFunc(a.Members, func(m entropy.JobMember) bool { return m.WorkerID == id }))
+	return a != nil && (a.WorkerID == id || slices.ContainsFunc(a.Members, func(m jobs.JobMember) bool { return m.WorkerID == id }))
 }

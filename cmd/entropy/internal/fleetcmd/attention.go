@@ -5,15 +5,17 @@ import (
 	"fmt"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // attention fetches the problems that need an operator's attention. With an older control plane it falls back to the
 // alarms in status. If the request fails, the error goes into the result's Unchecked list, so that the caller can still
 // show the rest of the status.
-func attention(ctx context.Context, service cli.Client, status *entropy.Status) entropy.Attention {
-	alarms := entropy.Attention{Concerns: []entropy.Concern{}, Anomalies: []entropy.DeviationGroup{}, Unchecked: []string{}}
-	a, err := service.Attention(ctx)
+func attention(ctx context.Context, client cli.Client, status *entropy.Status) service.Attention {
+	alarms := service.Attention{Concerns: []service.Concern{}, Anomalies: []analysis.DeviationGroup{}, Unchecked: []string{}}
+	a, err := client.Attention(ctx)
 	if err == nil {
 		return a
 	}
@@ -21,14 +23,14 @@ func attention(ctx context.Context, service cli.Client, status *entropy.Status) 
 		alarms.Unchecked = append(alarms.Unchecked, "cannot check what needs attention: "+entropy.AsError(err).Message)
 	}
 	for _, alarm := range status.Alarms {
-		alarms.Concerns = append(alarms.Concerns, entropy.Concern{Kind: entropy.ConcernAlarm, Key: "alarm:" + alarm, Title: alarm})
+		alarms.Concerns = append(alarms.Concerns, service.Concern{Kind: service.ConcernAlarm, Key: "alarm:" + alarm, Title: alarm})
 	}
 	return alarms
 }
 
 // attentionLines returns one line for each problem that needs attention, and one for each check that could not be run.
 // Problems beyond the given limit are only counted.
-func attentionLines(a *entropy.Attention, limit int) []string {
+func attentionLines(a *service.Attention, limit int) []string {
 	var lines []string
 	shown := a.Concerns[:min(len(a.Concerns), limit)]
 	for i := range shown {
@@ -43,8 +45,8 @@ func attentionLines(a *entropy.Attention, limit int) []string {
 	return lines
 }
 
-func concernLine(c *entropy.Concern) string {
-	if c.Kind == entropy.ConcernAlarm {
+func concernLine(c *service.Concern) string {
+	if c.Kind == service.ConcernAlarm {
 		return "ALARM  " + c.Title
 	}
 	line := "ATTENTION  " + c.Title

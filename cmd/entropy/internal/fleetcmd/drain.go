@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -38,14 +39,14 @@ func awaitDrained(ctx context.Context, a *cli.App, service cli.Client, id entrop
 		switch {
 		case !drained:
 			return w, entropy.Errorf(entropy.CodeConflict, "worker %s was resumed before its jobs had ended", id)
-		case w.State == entropy.WorkerLost:
+		case w.State == jobs.WorkerLost:
 			return w, entropy.Errorf(entropy.CodeConflict, "worker %s is drained but lost, so it may still be running jobs", id)
 		case len(active) > 0:
 			if idle = nil; noted != len(active) {
 				noted = len(active)
 				a.Notef("waiting for %s on %s", human.Count(noted, "job"), id)
 			}
-		case gpu != "" || w.State == entropy.WorkerLeft:
+		case gpu != "" || w.State == jobs.WorkerLeft:
 			return w, nil
 		case idle == nil:
 			idle = &w
@@ -59,8 +60,8 @@ func awaitDrained(ctx context.Context, a *cli.App, service cli.Client, id entrop
 }
 
 // usesGPU reports whether a job that runs on a worker has a share of one of that worker's GPUs.
-func usesGPU(j *entropy.Job, id entropy.WorkerID, d *entropy.Device) bool {
+func usesGPU(j *entropy.Job, id entropy.WorkerID, d *jobs.Device) bool {
 	t := j.LastAttempt()
 	return t.WorkerID == id && slices.ContainsFunc(t.GPUs, d.Owns) ||
-		slices.ContainsFunc(t.Members, func(m entropy.JobMember) bool { return m.WorkerID == id && slices.ContainsFunc(m.GPUs, d.Owns) })
+		slices.ContainsFunc(t.Members, func(m jobs.JobMember) bool { return m.WorkerID == id && slices.ContainsFunc(m.GPUs, d.Owns) })
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 )
@@ -34,7 +36,7 @@ func evacuateCommand(a *cli.App) *cobra.Command {
 	cli.DurationVar(c.Flags(), &within, "within", 2*time.Minute, "`TIME` that the jobs have to finish, or to save and upload")
 	c.Flags().StringVar(&reason, "reason", "", "reason to show in the worker's state")
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		if err := entropy.ValidateID("worker name", args[0]); err != nil {
+		if err := core.ValidateID("worker name", args[0]); err != nil {
 			return err
 		}
 		if err := CheckWithin(within); err != nil {
@@ -45,7 +47,7 @@ func evacuateCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		id, op := entropy.WorkerID(args[0]), entropy.Operation{ID: entropy.NewID(), Reason: reason, Within: entropy.Duration(within)}
-		info, err := cli.Patiently(ctx, a, func() (entropy.WorkerInfo, error) { return service.SetWorker(ctx, id, entropy.WorkerEvacuate, op) })
+		info, err := cli.Patiently(ctx, a, func() (entropy.WorkerInfo, error) { return service.SetWorker(ctx, id, jobs.WorkerEvacuate, op) })
 		if err != nil {
 			return err
 		}
@@ -70,7 +72,7 @@ func findWorker(ctx context.Context, a *cli.App, service cli.Client, id entropy.
 
 // CheckWithin checks the value of --within.
 func CheckWithin(within time.Duration) error {
-	if within <= 0 || within > entropy.MaxEvacuation {
+	if within <= 0 || within > jobs.MaxEvacuation {
 		return cli.Usagef("--within must be more than 0 and at most 24h, not %s", within).WithHint("use a time such as 30s or 2m")
 	}
 	return nil
@@ -88,7 +90,7 @@ func AwaitEvacuation(ctx context.Context, a *cli.App, within time.Duration, poll
 	return err
 }
 
-func drawEvacuation(a *cli.App, report *entropy.Evacuation) error {
+func drawEvacuation(a *cli.App, report *jobs.Evacuation) error {
 	if len(report.Jobs) == 0 {
 		return nil
 	}

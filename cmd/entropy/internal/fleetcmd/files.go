@@ -9,6 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/floor"
@@ -30,37 +32,37 @@ func filesUsageCommand(a *cli.App) *cobra.Command {
 	var tenant string
 	c := &cobra.Command{Use: "usage", Short: "Show a tenant's disk usage and its largest jobs", Args: cli.Argument(0, 0, "")}
 	c.Flags().StringVar(&tenant, "tenant", "", "show `TENANT` instead of your own")
-	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, _ []string) error {
-		u, err := service.DiskUsage(ctx, tenant)
+	return a.ClientCommand(c, func(ctx context.Context, client cli.Client, _ []string) error {
+		u, err := client.DiskUsage(ctx, tenant)
 		if err != nil {
 			return err
 		}
 		return a.One(u, func() error {
 			if tenant == "" {
-				defer noteOtherTenants(ctx, a, service, u.Tenant)
+				defer noteOtherTenants(ctx, a, client, u.Tenant)
 			}
-			status, err := service.Status(ctx) // not every role may read it
+			status, err := client.Status(ctx) // not every role may read it
 			if status.Releasable > 0 {
 				defer a.Notef("%s", floor.ReleaseAdvice(status.Releasable))
 			}
-			if err == nil && !slices.ContainsFunc(status.AlarmDetails, func(x entropy.Alarm) bool { return x.Kind == alarms.ResultsWaiting }) {
+			if err == nil && !slices.ContainsFunc(status.AlarmDetails, func(x service.Alarm) bool { return x.Kind == alarms.ResultsWaiting }) {
 				return printUsage(a, &u, nil)
 			}
-			return printUsage(a, &u, waitingJobs(ctx, service, &u))
+			return printUsage(a, &u, waitingJobs(ctx, client, &u))
 		})
 	})
 }
 
 // noteOtherTenants tells an admin which of the users' tenants take the most space.
-func noteOtherTenants(ctx context.Context, a *cli.App, service cli.Client, own string) {
-	if own != entropy.DefaultTenant {
+func noteOtherTenants(ctx context.Context, a *cli.App, client cli.Client, own string) {
+	if own != jobs.DefaultTenant {
 		return
 	}
-	tokens, _ := service.Tokens(ctx) // only admins may list them
+	tokens, _ := client.Tokens(ctx) // only admins may list them
 	sizes := map[string]int64{"": 0, own: 0}
 	for _, t := range tokens {
 		if _, known := sizes[t.Tenant]; !known {
-			u, _ := service.DiskUsage(ctx, t.Tenant) // --tenant reports an error
+			u, _ := client.DiskUsage(ctx, t.Tenant) // --tenant reports an error
 			sizes[t.Tenant] = u.Total + u.Changes
 		}
 	}
@@ -76,15 +78,15 @@ func noteOtherTenants(ctx context.Context, a *cli.App, service cli.Client, own s
 }
 
 // waitingJobs returns which of the largest jobs have files that wait for disk space. Errors only omit a mark.
-func waitingJobs(ctx context.Context, service cli.Client, u *entropy.DiskUsage) map[entropy.JobID]bool {
+func waitingJobs(ctx context.Context, client cli.Client, u *service.DiskUsage) map[entropy.JobID]bool {
 	waiting := map[entropy.JobID]bool{}
 	for _, j := range u.Largest {
-		waiting[j.ID], _ = changes.WaitsForRoom(ctx, service, j.ID)
+		waiting[j.ID], _ = changes.WaitsForRoom(ctx, client, j.ID)
 	}
 	return waiting
 }
 
-func printUsage(a *cli.App, u *entropy.DiskUsage, waiting map[entropy.JobID]bool) error {
+func printUsage(a *cli.App, u *service.DiskUsage, waiting map[entropy.JobID]bool) error {
 	t := new(cli.Table)
 	t.Row("Tenant", u.Tenant)
 	t.Row("Total", withLimit(human.Size(u.Total), human.Size(u.Limit), u.Limit > 0))
@@ -141,35 +143,35 @@ func filesRemoveCommand(a *cli.App) *cobra.Command {
 		if unused == (len(args) > 0) || tenant != "" && !unused {
 			return cli.Usagef("give either jobs or --unused; --tenant applies only to --unused")
 		}
-		service, err := a.Connect()
+		client, err := a.Connect()
 		if err != nil {
 			return err
 		}
 		if unused {
-			deleted, err := service.DeleteUploads(ctx, tenant)
+			deleted, err := client.DeleteUploads(ctx, tenant)
 			if err != nil {
 				return err
 			}
 			return a.One(deleted, func() error { return a.Printf("deleted %s of unused uploads\n", human.Size(deleted.Bytes)) })
 		}
-		ids, err := a.ResolveJobsToDelete(ctx, service, args)
+		ids, err := a.ResolveJobsToDelete(ctx, client, args)
 		if err != nil {
 			return err
 		}
-		if ids, err = addRetries(ctx, service, ids); err != nil {
+		if ids, err = addRetries(ctx, client, ids); err != nil {
 			return err
 		}
-		return deleteFiles(ctx, a, service, ids, yes)
+		return deleteFiles(ctx, a, client, ids, yes)
 	})
 }
 
 // addRetries inserts the retries of each array before it, so that an unfinished retry stops the deletion early.
-func addRetries(ctx context.Context, service cli.Client, ids []entropy.JobID) (all []entropy.JobID, err error) {
+func addRetries(ctx context.Context, client cli.Client, ids []entropy.JobID) (all []entropy.JobID, err error) {
 	for _, id := range ids {
 		var retries []entropy.JobID
-		j, err := service.Job(ctx, id)
+		j, err := client.Job(ctx, id)
 		if err == nil && j.State.Terminal() {
-			retries, err = jobref.RetryIDs(ctx, service, j, nil)
+			retries, err = jobref.RetryIDs(ctx, client, j, nil)
 		}
 		if err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound { // deleteFiles reports a missing job
 			return nil, err
@@ -181,18 +183,18 @@ func addRetries(ctx context.Context, service cli.Client, ids []entropy.JobID) (a
 
 // deleteFiles deletes the files of jobs in order. Unless confirmed, it skips jobs with files in transit, and then returns
 // an error. It stops at any other refusal.
-func deleteFiles(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.JobID, confirmed bool) error {
-	var all entropy.DeletedFiles
+func deleteFiles(ctx context.Context, a *cli.App, client cli.Client, ids []entropy.JobID, confirmed bool) error {
+	var all service.DeletedFiles
 	var skipped []string
-	before, unmeasured := usageOfOwners(ctx, service, ids)
+	before, unmeasured := usageOfOwners(ctx, client, ids)
 	for i, id := range ids {
-		deleted, err := service.DeleteFiles(ctx, id)
+		deleted, err := client.DeleteFiles(ctx, id)
 		if confirmed && changes.IsOnlyCopy(err) { // an older control plane refuses DiscardFiles
-			deleted, err = service.DiscardFiles(ctx, id)
+			deleted, err = client.DiscardFiles(ctx, id)
 		}
 		if changes.IsOnlyCopy(err) {
 			a.Notef("%s", entropy.AsError(err).Message)
-			skipped = append(skipped, cli.RefOf(ctx, service, id))
+			skipped = append(skipped, cli.RefOf(ctx, client, id))
 		} else if err != nil {
 			if i > len(skipped) {
 				a.Notef("the files of %d of %d jobs were deleted", i-len(skipped), len(ids))
@@ -202,7 +204,7 @@ func deleteFiles(ctx context.Context, a *cli.App, service cli.Client, ids []entr
 		all.Jobs += deleted.Jobs
 	}
 	if unmeasured == nil && len(skipped) < len(ids) {
-		unmeasured = noteFreed(ctx, a, service, before)
+		unmeasured = noteFreed(ctx, a, client, before)
 	}
 	if unmeasured != nil {
 		a.Notef("cannot measure the freed space: %v", unmeasured)
@@ -216,15 +218,15 @@ func deleteFiles(ctx context.Context, a *cli.App, service cli.Client, ids []entr
 }
 
 // usageOfOwners returns the disk usage of each tenant that owns one of the jobs.
-func usageOfOwners(ctx context.Context, service cli.Client, ids []entropy.JobID) (map[string]entropy.DiskUsage, error) {
-	usage := make(map[string]entropy.DiskUsage)
+func usageOfOwners(ctx context.Context, client cli.Client, ids []entropy.JobID) (map[string]service.DiskUsage, error) {
+	usage := make(map[string]service.DiskUsage)
 	for _, id := range ids {
-		j, err := service.Job(ctx, id)
+		j, err := client.Job(ctx, id)
 		if err != nil {
 			return nil, err
 		}
 		if _, known := usage[j.TenantName()]; !known {
-			if usage[j.TenantName()], err = service.DiskUsage(ctx, j.TenantName()); err != nil {
+			if usage[j.TenantName()], err = client.DiskUsage(ctx, j.TenantName()); err != nil {
 				return nil, err
 			}
 		}
@@ -234,9 +236,9 @@ func usageOfOwners(ctx context.Context, service cli.Client, ids []entropy.JobID)
 
 // noteFreed prints how much space each tenant has freed. Summing the jobs' sizes would be wrong, because jobs share
 // files.
-func noteFreed(ctx context.Context, a *cli.App, service cli.Client, before map[string]entropy.DiskUsage) error {
+func noteFreed(ctx context.Context, a *cli.App, client cli.Client, before map[string]service.DiskUsage) error {
 	for _, tenant := range slices.Sorted(maps.Keys(before)) {
-		now, err := service.DiskUsage(ctx, tenant)
+		now, err := client.DiskUsage(ctx, tenant)
 		if err != nil {
 			return err
 		}

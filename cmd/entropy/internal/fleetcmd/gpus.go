@@ -22,7 +22,7 @@ import (
 // workerGPU is one row of "entropy workers --gpus".
 type workerGPU struct {
 	Worker entropy.WorkerID `json:"worker_id"`
-	entropy.Device
+	jobs.Device
 	Missing bool                `json:"missing,omitempty"`
 	Holders []service.GPUHolder `json:"holders,omitempty"`
 
@@ -32,7 +32,7 @@ type workerGPU struct {
 // gpusOf returns the GPUs of all workers that have not left the fleet.
 func gpusOf(workers []entropy.WorkerInfo) (list []workerGPU) {
 	for i := range workers {
-		if w := &workers[i]; w.State != entropy.WorkerLeft {
+		if w := &workers[i]; w.State != jobs.WorkerLeft {
 			for _, d := range w.GPUs() {
 				list = append(list, workerGPU{w.ID, d, false, holdersOf(w, &d), len(w.Alarms)+len(w.Restrictions) > 0})
 			}
@@ -63,7 +63,7 @@ func gpuTable(list []workerGPU, now time.Time) *cli.Table {
 	return t
 }
 
-func holdersOf(w *entropy.WorkerInfo, d *entropy.Device) []service.GPUHolder {
+func holdersOf(w *entropy.WorkerInfo, d *jobs.Device) []service.GPUHolder {
 	return slices.DeleteFunc(slices.Clone(w.GPUHolders), func(h service.GPUHolder) bool { return !d.Owns(h.GPU) })
 }
 
@@ -88,7 +88,7 @@ func holderWords(holders []service.GPUHolder, now time.Time) string {
 }
 
 // gpuState describes who holds a GPU, and its health.
-func gpuState(d *entropy.Device, holders []service.GPUHolder, now time.Time) string {
+func gpuState(d *jobs.Device, holders []service.GPUHolder, now time.Time) string {
 	health, held := gpuHealth(d), holderWords(holders, now)
 	switch {
 	case held == "":
@@ -100,7 +100,7 @@ func gpuState(d *entropy.Device, holders []service.GPUHolder, now time.Time) str
 }
 
 // gpuHealth describes whether a GPU is schedulable and, if not, why.
-func gpuHealth(d *entropy.Device) string {
+func gpuHealth(d *jobs.Device) string {
 	switch why := d.Why(); {
 	case d.Lost:
 		return "lost: " + why
@@ -117,7 +117,7 @@ func gpuHealth(d *entropy.Device) string {
 }
 
 // usableGPUs formats the number of a worker's schedulable GPUs, as in "4" or "3 of 4".
-func usableGPUs(w *entropy.Worker) string {
+func usableGPUs(w *jobs.Worker) string {
 	all, usable := w.GPUs(), 0
 	for i := range all {
 		if all[i].Why() == "" {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/authcmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
@@ -26,11 +26,11 @@ func listMembers(a *cli.App, c *cobra.Command) *cobra.Command {
 			return err
 		}
 		now := a.Now()
-		return cli.List(a, known.Members, func(ms []entropy.Member) *cli.Table { return memberTable(ms, now) })
+		return cli.List(a, known.Members, func(ms []auth.Member) *cli.Table { return memberTable(ms, now) })
 	})
 }
 
-func memberTable(members []entropy.Member, now time.Time) *cli.Table {
+func memberTable(members []auth.Member, now time.Time) *cli.Table {
 	t := new(cli.Table)
 	t.Row("NAME", "ROLE", "STATE", "ADDRESS", "RTT", "SINCE", "VERSION")
 	for i := range members {

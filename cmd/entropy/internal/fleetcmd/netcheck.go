@@ -14,6 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -106,13 +109,13 @@ func CheckClock(theirs, asked time.Time, took time.Duration) []Check {
 }
 
 // checkMembers compares heartbeats with gossip, worker by worker.
-func checkMembers(workers []entropy.WorkerInfo, members []entropy.Member, now time.Time) []Check {
+func checkMembers(workers []entropy.WorkerInfo, members []auth.Member, now time.Time) []Check {
 	if len(members) == 0 {
 		return []Check{{"gossip", true, "disabled on the control plane: lost workers are detected only when their leases expire", ""}}
 	}
 	var out []Check
 	for _, w := range workers {
-		if w.State == entropy.WorkerAlive {
+		if w.State == jobs.WorkerAlive {
 			out = append(out, checkMember(w, members, now))
 		}
 	}
@@ -120,7 +123,7 @@ func checkMembers(workers []entropy.WorkerInfo, members []entropy.Member, now ti
 }
 
 // checkMember checks the gossip state of a worker whose heartbeats are arriving.
-func checkMember(w entropy.WorkerInfo, members []entropy.Member, now time.Time) Check {
+func checkMember(w entropy.WorkerInfo, members []auth.Member, now time.Time) Check {
 	m, control := newest(members, string(w.ID)), members[0] // control planes come first
 	_, port, _ := net.SplitHostPort(control.Address)
 	subject := "worker " + string(w.ID)
@@ -131,13 +134,13 @@ func checkMember(w entropy.WorkerInfo, members []entropy.Member, now time.Time) 
 		return Check{subject, false, "heartbeats arrive, but it has never joined gossip",
 			"check the firewall: open port " + port + " of " + control.Address + " for TCP and UDP from " +
 				cli.Dash(cli.Printable(w.Hostname)) + ", unless the worker was started with --no-gossip"}
-	case m.State == entropy.MemberAlive && m.RTT == 0 && now.Sub(m.Since) > probedWithin(len(members)):
+	case m.State == auth.MemberAlive && m.RTT == 0 && now.Sub(m.Since) > probedWithin(len(members)):
 		return Check{subject, false, "gossip member at " + m.Address + ", but over TCP only: UDP is blocked",
 			"open that port for UDP in both directions on " + cli.Dash(cli.Printable(w.Hostname)) +
 				" and on any firewall in between; until then, failure detection is slower"}
-	case m.State == entropy.MemberAlive && m.RTT == 0:
+	case m.State == auth.MemberAlive && m.RTT == 0:
 		return Check{subject, true, "gossip member at " + m.Address + "; it has not answered a direct probe yet", ""}
-	case m.State == entropy.MemberAlive:
+	case m.State == auth.MemberAlive:
 		return Check{subject, true, "gossip member at " + m.Address + ", round trip " + m.RTT.D().Round(10*time.Microsecond).String(), ""}
 	}
 	out := Check{subject, false, "heartbeats arrive, but gossip reports it as " + string(m.State) + " at " + m.Address, ""}
@@ -158,7 +161,7 @@ func probedWithin(members int) time.Duration {
 }
 
 // aloneOnSubnet reports whether no live member shares m's subnet, which is assumed to be a /24 for IPv4 and a /64 for IPv6.
-func aloneOnSubnet(m *entropy.Member, members []entropy.Member) bool {
+func aloneOnSubnet(m *auth.Member, members []auth.Member) bool {
 	network := func(address string) netip.Prefix {
 		at, err := netip.ParseAddrPort(address)
 		if err != nil {
@@ -171,20 +174,20 @@ func aloneOnSubnet(m *entropy.Member, members []entropy.Member) bool {
 		p, _ := at.Addr().Unmap().Prefix(bits) // bits is valid for the address family
 		return p
 	}
-	return !slices.ContainsFunc(members, func(x entropy.Member) bool {
-		return x.State == entropy.MemberAlive && network(x.Address) == network(m.Address)
+	return !slices.ContainsFunc(members, func(x auth.Member) bool {
+		return x.State == auth.MemberAlive && network(x.Address) == network(m.Address)
 	})
 }
 
 // newest returns the live member with the given worker name, or else the one whose state changed last.
-func newest(members []entropy.Member, name string) *entropy.Member {
-	var found *entropy.Member
+func newest(members []auth.Member, name string) *auth.Member {
+	var found *auth.Member
 	for i := range members {
 		m := &members[i]
 		if m.Role != "worker" || m.Name != name {
 			continue
 		}
-		if found == nil || found.State != entropy.MemberAlive && (m.State == entropy.MemberAlive || m.Since.After(found.Since)) {
+		if found == nil || found.State != auth.MemberAlive && (m.State == auth.MemberAlive || m.Since.After(found.Since)) {
 			found = m
 		}
 	}
@@ -193,10 +196,10 @@ func newest(members []entropy.Member, name string) *entropy.Member {
 
 // checkNames reports live workers that share a name, and those that share a node ID because a data directory was
 // cloned.
-func checkNames(members []entropy.Member) []Check {
+func checkNames(members []auth.Member) []Check {
 	names, ids := map[string][]string{}, map[string][]string{}
 	for _, m := range members {
-		if m.State == entropy.MemberAlive && m.Role == "worker" {
+		if m.State == auth.MemberAlive && m.Role == "worker" {
 			names[m.Name] = append(names[m.Name], m.Address)
 			ids[m.NodeID] = append(ids[m.NodeID], m.Address)
 		}
@@ -225,10 +228,10 @@ func refusals(ctx context.Context, service cli.Client) []entropy.Event {
 	if err != nil {
 		return nil
 	}
-	tokens = slices.DeleteFunc(tokens, func(t entropy.TokenInfo) bool { return t.Role != entropy.RoleJoin })
+	tokens = slices.DeleteFunc(tokens, func(t auth.TokenInfo) bool { return t.Role != core.RoleJoin })
 	var all []entropy.Event
 	for _, t := range tokens[max(0, len(tokens)-maxRefusalTokens):] {
-		page, err := service.Events(ctx, entropy.EventFilter{Entity: "token:" + t.ID, Type: entropy.TokenRefused})
+		page, err := service.Events(ctx, entropy.EventFilter{Entity: "token:" + t.ID, Type: auth.TokenRefused})
 		if err == nil {
 			all = append(all, page.Events...)
 		}
@@ -244,7 +247,7 @@ const maxRefusalAge = 15 * time.Minute
 func checkRefused(events []entropy.Event, now time.Time) []Check {
 	last := map[string]Check{}
 	for _, e := range events {
-		var use entropy.TokenUse
+		var use auth.TokenUse
 		if json.Unmarshal(e.Attrs, &use) != nil || now.Sub(e.TS) > maxRefusalAge {
 			continue
 		}
@@ -263,7 +266,7 @@ func checkRefused(events []entropy.Event, now time.Time) []Check {
 func CheckVersions(version string, workers []entropy.WorkerInfo) []Check {
 	var out []Check
 	for _, w := range workers {
-		if w.State == entropy.WorkerAlive && w.AgentVersion != version {
+		if w.State == jobs.WorkerAlive && w.AgentVersion != version {
 			out = append(out,
 				Check{"worker " + string(w.ID), false, "runs version " + cli.Dash(cli.Printable(w.AgentVersion)) + ", but the control plane runs " + cli.Dash(version),
 					"upgrade the older of the two; a worker can be upgraded while its jobs keep running"})

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/uidrange"
@@ -25,8 +26,8 @@ entropy tenant.`
 func policyCommand(a *cli.App) *cobra.Command {
 	group := a.Group(&cobra.Command{Use: "policy", Short: "Show and change the scheduling policy", Long: policyLong})
 	show := &cobra.Command{Use: "show", Aliases: []string{"ls", "list"}, Short: "Show the scheduling policy", Args: cli.Argument(0, 0, "")}
-	group.AddCommand(a.ClientCommand(show, func(ctx context.Context, service cli.Client, _ []string) error {
-		p, err := service.Policy(ctx)
+	group.AddCommand(a.ClientCommand(show, func(ctx context.Context, client cli.Client, _ []string) error {
+		p, err := client.Policy(ctx)
 		if err != nil {
 			return err
 		}
@@ -104,7 +105,7 @@ func limit(n int) string {
 	return strconv.Itoa(n)
 }
 
-func queueWords(q entropy.QueuePolicy) string {
+func queueWords(q service.QueuePolicy) string {
 	var words []string
 	if q.Paused {
 		words = append(words, "paused"+human.InBrackets(q.Reason))
@@ -130,12 +131,12 @@ const policyTries = 5
 // changePolicy reads the policy, applies edit and saves the result. It starts over after a conflict.
 func changePolicy(ctx context.Context, a *cli.App, reason string, edit func(*entropy.Policy) error) (entropy.Policy, error) {
 	var none entropy.Policy
-	service, err := a.Connect()
+	client, err := a.Connect()
 	if err != nil {
 		return none, err
 	}
 	for try := 1; ; try++ {
-		p, err := service.Policy(ctx)
+		p, err := client.Policy(ctx)
 		if err != nil {
 			return none, err
 		}
@@ -146,7 +147,7 @@ func changePolicy(ctx context.Context, a *cli.App, reason string, edit func(*ent
 		op := entropy.Operation{ID: entropy.NewID(), Reason: reason}
 		sending := a.NewPatience(cli.SendPatience)
 		err = sending.Do(ctx, func() (err error) {
-			now, err = service.SetPolicy(ctx, p, op)
+			now, err = client.SetPolicy(ctx, p, op)
 			return err
 		})
 		if entropy.ErrorCode(err) != entropy.CodeConflict || try == policyTries {
@@ -276,7 +277,7 @@ func (f *policyFlags) editGates(p *entropy.Policy) error {
 		if err != nil || err2 != nil {
 			return cli.Usagef("invalid --gate %q", text).WithHint("write SLOTS@PRIORITY, as in 4@50")
 		}
-		p.Gates = append(p.Gates, entropy.Gate{Slots: n, Priority: at})
+		p.Gates = append(p.Gates, service.Gate{Slots: n, Priority: at})
 	}
 	return nil
 }

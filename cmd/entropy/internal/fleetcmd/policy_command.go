@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -50,11 +51,11 @@ func policyCommandCommand(a *cli.App) *cobra.Command {
 		given := c.Flags().Changed
 		p, err := changePolicy(ctx, a, reason, func(p *entropy.Policy) error {
 			if p.Commands == nil {
-				p.Commands = make(map[string]entropy.CommandPolicy)
+				p.Commands = make(map[string]actions.CommandPolicy)
 			}
 			now := p.Commands[args[0]]
 			if given("mode") {
-				now.Mode = entropy.CommandMode(mode)
+				now.Mode = actions.CommandMode(mode)
 			}
 			if given("rate") {
 				now.Rate = rate
@@ -69,9 +70,9 @@ func policyCommandCommand(a *cli.App) *cobra.Command {
 				now.BreakFor = entropy.Duration(breakFor)
 			}
 			if given("executor") {
-				now.Executor = entropy.CommandExecutor(executor)
+				now.Executor = actions.CommandExecutor(executor)
 			}
-			withdrawn := given("executor") && now == entropy.CommandPolicy{} // no settings remain, so the default policy ("*") applies again
+			withdrawn := given("executor") && now == actions.CommandPolicy{} // no settings remain, so the default policy ("*") applies again
 			if p.Commands[args[0]] = now; reset || withdrawn {
 				delete(p.Commands, args[0])
 			}
@@ -84,13 +85,13 @@ func policyCommandCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-var executorWords = map[entropy.CommandExecutor]string{
-	entropy.ByFabric: "executed by the control plane", entropy.BySubscriber: "executed by a subscriber",
+var executorWords = map[actions.CommandExecutor]string{
+	actions.ByFabric: "executed by the control plane", actions.BySubscriber: "executed by a subscriber",
 }
 
 // commandWords formats a command's policy as one line.
-func commandWords(c entropy.CommandPolicy) string {
-	words := []string{string(entropy.CommandAllow)}
+func commandWords(c actions.CommandPolicy) string {
+	words := []string{string(actions.CommandAllow)}
 	if c.Mode != "" {
 		words[0] = string(c.Mode)
 	}

@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -29,7 +31,7 @@ rules match a job, the most specific one applies; of equally specific rules, the
 the job longer. Jobs and actions are kept for at least 7 days.`
 
 func pruneCommand(a *cli.App) *cobra.Command {
-	var req entropy.PruneRequest
+	var req service.PruneRequest
 	c := &cobra.Command{
 		Use:     "prune",
 		Short:   "Delete old data according to the retention rules",
@@ -39,13 +41,13 @@ func pruneCommand(a *cli.App) *cobra.Command {
 	}
 	c.Flags().BoolVar(&req.DryRun, "dry-run", false, "show what would be deleted, without deleting it")
 	c.Flags().BoolVar(&req.ClockIsRight, "clock-is-right", false, "confirm that the control plane's clock is correct after it has jumped by more than a day")
-	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, _ []string) error {
-		r, err := service.Prune(ctx, req)
+	return a.ClientCommand(c, func(ctx context.Context, client cli.Client, _ []string) error {
+		r, err := client.Prune(ctx, req)
 		for err == nil && r.Running {
 			if err := retry.Sleep(ctx, 300*time.Millisecond); err != nil {
 				return err
 			}
-			r, err = service.Pruned(ctx)
+			r, err = client.Pruned(ctx)
 		}
 		if err != nil {
 			return err
@@ -57,7 +59,7 @@ func pruneCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-func drawPruned(a *cli.App, r *entropy.PruneReport) error {
+func drawPruned(a *cli.App, r *service.PruneReport) error {
 	verb, none := "DELETED", "nothing was deleted"
 	if r.DryRun {
 		verb, none = "WOULD DELETE", "nothing would be deleted"
@@ -99,8 +101,8 @@ func drawPruned(a *cli.App, r *entropy.PruneReport) error {
 func retentionCommand(a *cli.App) *cobra.Command {
 	group := a.Group(&cobra.Command{Use: "retention", Short: "Manage how long finished jobs are kept", Long: retentionLong})
 	show := &cobra.Command{Use: "show", Aliases: []string{"ls", "list"}, Short: "Show the retention rules", Args: cli.Argument(0, 0, "")}
-	group.AddCommand(a.ClientCommand(show, func(ctx context.Context, service cli.Client, _ []string) error {
-		p, err := service.Policy(ctx)
+	group.AddCommand(a.ClientCommand(show, func(ctx context.Context, client cli.Client, _ []string) error {
+		p, err := client.Policy(ctx)
 		if err != nil {
 			return err
 		}
@@ -113,10 +115,10 @@ func retentionCommand(a *cli.App) *cobra.Command {
 }
 
 func retentionSetCommand(a *cli.App) *cobra.Command {
-	var rule entropy.RetentionRule
+	var rule service.RetentionRule
 	var labels []string
 	var bytes, reason string
-	var jobs, output, files, projects, actions time.Duration
+	var ended, output, files, projects, actions time.Duration
 	var archive, reset bool
 	c := &cobra.Command{Use: "set", Short: "Create or change a retention rule",
 		Long: retentionLong + "\n\nSettings that you omit are unchanged.", Args: cli.Argument(0, 0, ""),
@@ -127,7 +129,7 @@ func retentionSetCommand(a *cli.App) *cobra.Command {
 	s := c.Flags()
 	s.StringVar(&rule.Queue, "queue", "", "apply the rule to jobs in this `QUEUE`")
 	s.StringArrayVar(&labels, "label", nil, "apply the rule to jobs with the label `KEY=VALUE` (repeatable; all must match)")
-	cli.DurationVar(s, &jobs, "jobs", 0, "delete a job and all its data this long after it finishes; 0 means never")
+	cli.DurationVar(s, &ended, "jobs", 0, "delete a job and all its data this long after it finishes; 0 means never")
 	s.IntVar(&rule.MaxJobs, "max-jobs", 0, "keep at most `N` jobs, deleting the oldest; 0 means no limit")
 	s.StringVar(&bytes, "max-bytes", "", "delete the oldest jobs when output and artifacts exceed this `SIZE`, as in 100GiB; 0 means no limit")
 	cli.DurationVar(s, &output, "output", 0, "delete a job's output this long after it finishes; 0 keeps it as long as the job")
@@ -145,11 +147,11 @@ func retentionSetCommand(a *cli.App) *cobra.Command {
 		given := c.Flags().Changed
 		return changeRetention(ctx, a, reason, func(p *entropy.Policy) error {
 			now := rule
-			if i := slices.IndexFunc(p.Retention.Rules, func(r entropy.RetentionRule) bool { return r.SameJobs(&rule) }); i >= 0 {
+			if i := slices.IndexFunc(p.Retention.Rules, func(r service.RetentionRule) bool { return r.SameJobs(&rule) }); i >= 0 {
 				now = p.Retention.Rules[i]
 			}
 			for name, set := range map[string]func(){
-				"jobs": func() { now.Jobs = entropy.Duration(jobs) }, "max-jobs": func() { now.MaxJobs = rule.MaxJobs },
+				"jobs": func() { now.Jobs = entropy.Duration(ended) }, "max-jobs": func() { now.MaxJobs = rule.MaxJobs },
 				"output": func() { now.Output = entropy.Duration(output) }, "files": func() { now.Files = entropy.Duration(files) },
 				"projects": func() { now.Projects = entropy.Duration(projects) },
 				"actions":  func() { p.Retention.Actions = entropy.Duration(actions) }, "archive": func() { p.Retention.NoArchive = !archive },
@@ -159,7 +161,7 @@ func retentionSetCommand(a *cli.App) *cobra.Command {
 				}
 			}
 			if given("max-bytes") {
-				if now.MaxBytes, err = entropy.ParseAmount(bytes); err != nil {
+				if now.MaxBytes, err = jobs.ParseAmount(bytes); err != nil {
 					return cli.Usagef("--max-bytes: %v", err)
 				}
 			}
@@ -180,7 +182,7 @@ The rule's jobs then fall under the next most specific rule, which may keep them
 shorter time. Check the effect with entropy prune --dry-run.`
 
 func retentionRemoveCommand(a *cli.App) *cobra.Command {
-	var rule entropy.RetentionRule
+	var rule service.RetentionRule
 	var labels []string
 	var reason string
 	c := &cobra.Command{Use: "rm", Aliases: []string{"delete"}, Short: "Remove a retention rule", Long: retentionRemoveLong, Args: cli.Argument(0, 0, ""),
@@ -194,7 +196,7 @@ func retentionRemoveCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		return changeRetention(ctx, a, reason, func(p *entropy.Policy) error {
-			if !slices.ContainsFunc(p.Retention.Rules, func(r entropy.RetentionRule) bool { return r.SameJobs(&rule) }) {
+			if !slices.ContainsFunc(p.Retention.Rules, func(r service.RetentionRule) bool { return r.SameJobs(&rule) }) {
 				return entropy.Errorf(entropy.CodeNotFound, "retention rule not found").
 					WithHint("list the rules with entropy retention ls, and select one with --queue and --label")
 			}
@@ -206,17 +208,17 @@ func retentionRemoveCommand(a *cli.App) *cobra.Command {
 
 func pinCommand(a *cli.App, name, short string, pin bool) *cobra.Command {
 	c := &cobra.Command{Use: name + " JOB…", Short: short, Args: cli.Argument(1, -1, "JOB")}
-	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {
+	return a.ClientCommand(c, func(ctx context.Context, client cli.Client, args []string) error {
 		resolve := a.ResolveJobs
 		if !pin { // retention may delete the job at once
 			resolve = a.ResolveJobsToDelete
 		}
-		ids, err := resolve(ctx, service, args)
+		ids, err := resolve(ctx, client, args)
 		if err != nil {
 			return err
 		}
 		for _, id := range ids {
-			if _, err := service.Job(ctx, id); err != nil {
+			if _, err := client.Job(ctx, id); err != nil {
 				return err
 			}
 		}
@@ -240,7 +242,7 @@ func changeRetention(ctx context.Context, a *cli.App, reason string, change func
 	return a.One(p.Retention, func() error { return retentionTable(&p.Retention).Write(a.Stdout) })
 }
 
-func retentionTable(r *entropy.Retention) *cli.Table {
+func retentionTable(r *service.Retention) *cli.Table {
 	t := new(cli.Table)
 	t.Row("JOBS", "KEPT", "AT MOST", "OUTPUT", "FILES")
 	forever := func(d entropy.Duration, word string) string {

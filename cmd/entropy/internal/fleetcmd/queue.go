@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -22,16 +24,16 @@ stops its waiting jobs from starting; running jobs are not affected.`
 func queueCommand(a *cli.App) *cobra.Command {
 	group := a.Group(&cobra.Command{Use: "queue", Short: "Pause and limit queues", Long: queueLong})
 	ls := lsCommand("List paused or limited queues")
-	group.AddCommand(a.ClientCommand(ls, func(ctx context.Context, service cli.Client, _ []string) error {
-		p, err := service.Policy(ctx)
+	group.AddCommand(a.ClientCommand(ls, func(ctx context.Context, client cli.Client, _ []string) error {
+		p, err := client.Policy(ctx)
 		if err != nil {
 			return err
 		}
 		return cli.List(a, queuesOf(&p), queueTable)
 	}))
 	group.AddCommand(
-		queueChange(a, "pause NAME", "Stop a queue's jobs from starting", func(q *entropy.QueuePolicy, reason string) { q.Paused, q.Reason = true, reason }),
-		queueChange(a, "resume NAME", "Let a paused queue's jobs start again", func(q *entropy.QueuePolicy, _ string) { q.Paused, q.Reason = false, "" }),
+		queueChange(a, "pause NAME", "Stop a queue's jobs from starting", func(q *service.QueuePolicy, reason string) { q.Paused, q.Reason = true, reason }),
+		queueChange(a, "resume NAME", "Let a paused queue's jobs start again", func(q *service.QueuePolicy, _ string) { q.Paused, q.Reason = false, "" }),
 		queueSetCommand(a), queueShowCommand(a), queueRemoveCommand(a))
 	return group
 }
@@ -39,14 +41,14 @@ func queueCommand(a *cli.App) *cobra.Command {
 func queueShowCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "show NAME", Short: "Show a queue's state and limits", Args: cli.Argument(1, 1, "a queue's name")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		if err := entropy.ValidateID("queue", args[0]); err != nil {
+		if err := core.ValidateID("queue", args[0]); err != nil {
 			return err
 		}
-		service, err := a.Connect()
+		client, err := a.Connect()
 		if err != nil {
 			return err
 		}
-		p, err := service.Policy(ctx)
+		p, err := client.Policy(ctx)
 		if err != nil {
 			return err
 		}
@@ -81,7 +83,7 @@ func queueRemoveCommand(a *cli.App) *cobra.Command {
 // namedQueue is a queue's name and policy, for output.
 type namedQueue struct {
 	Name string `json:"name"`
-	entropy.QueuePolicy
+	service.QueuePolicy
 }
 
 func queuesOf(p *entropy.Policy) []namedQueue {
@@ -105,12 +107,12 @@ func queueTable(queues []namedQueue) *cli.Table {
 	return t
 }
 
-func queueChange(a *cli.App, use, short string, change func(q *entropy.QueuePolicy, reason string)) *cobra.Command {
+func queueChange(a *cli.App, use, short string, change func(q *service.QueuePolicy, reason string)) *cobra.Command {
 	var reason string
 	c := &cobra.Command{Use: use, Short: short, Args: cli.Argument(1, 1, "a queue's name")}
 	c.Flags().StringVar(&reason, "reason", "", "reason to show in the queue's state")
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		return changeQueue(ctx, a, args[0], reason, func(q *entropy.QueuePolicy) { change(q, reason) })
+		return changeQueue(ctx, a, args[0], reason, func(q *service.QueuePolicy) { change(q, reason) })
 	})
 }
 
@@ -129,7 +131,7 @@ func queueSetCommand(a *cli.App) *cobra.Command {
 		if s.NFlag() == 0 {
 			return cli.Usagef("no setting was given").WithHint("set a limit, as in entropy queue set %s --max-running 8", args[0])
 		}
-		return changeQueue(ctx, a, args[0], "", func(q *entropy.QueuePolicy) {
+		return changeQueue(ctx, a, args[0], "", func(q *service.QueuePolicy) {
 			if s.Changed("max-running") {
 				q.MaxRunning = running
 			}
@@ -145,8 +147,8 @@ func queueSetCommand(a *cli.App) *cobra.Command {
 
 // changeQueue changes one queue's policy and shows it. A queue without any limit
 // is left out of the policy.
-func changeQueue(ctx context.Context, a *cli.App, name, reason string, change func(*entropy.QueuePolicy)) error {
-	if err := entropy.ValidateID("queue", name); err != nil {
+func changeQueue(ctx context.Context, a *cli.App, name, reason string, change func(*service.QueuePolicy)) error {
+	if err := core.ValidateID("queue", name); err != nil {
 		return err
 	}
 	p, err := changePolicy(ctx, a, reason, func(p *entropy.Policy) error {
@@ -154,9 +156,9 @@ func changeQueue(ctx context.Context, a *cli.App, name, reason string, change fu
 		change(&q)
 		p.Queues = maps.Clone(p.Queues)
 		if p.Queues == nil {
-			p.Queues = make(map[string]entropy.QueuePolicy)
+			p.Queues = make(map[string]service.QueuePolicy)
 		}
-		if p.Queues[name] = q; q == (entropy.QueuePolicy{}) {
+		if p.Queues[name] = q; q == (service.QueuePolicy{}) {
 			delete(p.Queues, name)
 		}
 		return nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -28,15 +29,15 @@ func statusCommand(a *cli.App) *cobra.Command {
 		if len(args) == 1 {
 			return jobcmd.ShowJob(ctx, a, args[0])
 		}
-		service, err := a.Connect()
+		client, err := a.Connect()
 		if err != nil {
 			return err
 		}
-		s, err := service.Status(ctx)
+		s, err := client.Status(ctx)
 		if err != nil {
 			return err
 		}
-		report := statusReport{s, attention(ctx, service, &s)}
+		report := statusReport{s, attention(ctx, client, &s)}
 		return a.One(report, func() error { return drawStatus(a, &s, &report.Attention) })
 	})
 }
@@ -44,10 +45,10 @@ func statusCommand(a *cli.App) *cobra.Command {
 // statusReport is the output of status.
 type statusReport struct {
 	entropy.Status
-	Attention entropy.Attention `json:"attention"`
+	Attention service.Attention `json:"attention"`
 }
 
-func drawStatus(a *cli.App, s *entropy.Status, needs *entropy.Attention) error {
+func drawStatus(a *cli.App, s *entropy.Status, needs *service.Attention) error {
 	t := new(cli.Table)
 	t.Row("Version", cli.Dash(s.Version))
 	t.Row("Cluster", cli.Dash(s.ClusterID))
@@ -94,13 +95,13 @@ func drawStatus(a *cli.App, s *entropy.Status, needs *entropy.Attention) error {
 }
 
 var remedyRows = map[string]string{
-	entropy.RemediesOn:      "on",
+	service.RemediesOn:      "on",
 	entropy.RemediesSuggest: "only suggested (entropy suggestions); to apply them automatically: entropy policy set --remedies on",
-	entropy.RemediesOff:     "off: the analyzer or the rules are disabled, or the rule file has no remedies",
+	service.RemediesOff:     "off: the analyzer or the rules are disabled, or the rule file has no remedies",
 }
 
 // diskRow formats the disk's free space and its trend.
-func diskRow(d *entropy.DiskStatus) string {
+func diskRow(d *service.DiskStatus) string {
 	if d == nil {
 		return "-"
 	}
@@ -127,7 +128,7 @@ func actorHistoryRow(sizes map[string]int64) string {
 }
 
 // backupRow formats the age and state of the last backup.
-func backupRow(b *entropy.BackupStatus, now time.Time) string {
+func backupRow(b *service.BackupStatus, now time.Time) string {
 	switch {
 	case b == nil:
 		return "none yet (entropy backup --to LOCATION)"
@@ -148,7 +149,7 @@ func backupRow(b *entropy.BackupStatus, now time.Time) string {
 }
 
 // busRow formats the state of the NATS bus.
-func busRow(b *entropy.BusStatus, now time.Time) string {
+func busRow(b *service.BusStatus, now time.Time) string {
 	if b == nil {
 		return "none"
 	}
@@ -172,7 +173,7 @@ func busRow(b *entropy.BusStatus, now time.Time) string {
 }
 
 // relayRow formats how far a destination of the journal's events, such as the NATS bus, lags behind the journal.
-func relayRow(r *entropy.RelayStatus) string {
+func relayRow(r *service.RelayStatus) string {
 	line := r.Sink + ": up to date"
 	if r.Lag > 0 {
 		line = fmt.Sprintf("%s: %d events behind, for %.1f s", r.Sink, r.Lag, r.LagSeconds)

@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -27,8 +29,8 @@ func tenantCommand(a *cli.App) *cobra.Command {
 }
 
 func tenantListCommand(a *cli.App) *cobra.Command {
-	return a.ClientCommand(lsCommand("List tenants with their usage and quotas"), func(ctx context.Context, service cli.Client, _ []string) error {
-		all, err := service.Tenants(ctx)
+	return a.ClientCommand(lsCommand("List tenants with their usage and quotas"), func(ctx context.Context, client cli.Client, _ []string) error {
+		all, err := client.Tenants(ctx)
 		if err != nil {
 			return err
 		}
@@ -36,7 +38,7 @@ func tenantListCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-func tenantTable(all []entropy.TenantInfo) *cli.Table {
+func tenantTable(all []service.TenantInfo) *cli.Table {
 	t := new(cli.Table)
 	t.Row("TENANT", "WEIGHT", "RUNNING", "QUEUED", "GPUS", "GPU HOURS", "STORAGE", "DISK", "SLOTS", "MAX PRIORITY")
 	for i := range all {
@@ -62,8 +64,8 @@ func tenantTable(all []entropy.TenantInfo) *cli.Table {
 
 func tenantShowCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "show NAME", Short: "Show a tenant's usage and quotas", Args: cli.Argument(1, 1, "a tenant's name")}
-	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {
-		all, err := service.Tenants(ctx)
+	return a.ClientCommand(c, func(ctx context.Context, client cli.Client, args []string) error {
+		all, err := client.Tenants(ctx)
 		if err != nil {
 			return err
 		}
@@ -97,7 +99,7 @@ func tenantRemoveCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.One(entropy.TenantPolicy{Weight: 1}, func() error { return a.Printf("%s  weight 1, no quotas\n", name) })
+		return a.One(service.TenantPolicy{Weight: 1}, func() error { return a.Printf("%s  weight 1, no quotas\n", name) })
 	})
 }
 
@@ -125,7 +127,7 @@ func tenantSetCommand(a *cli.App) *cobra.Command {
 	s.StringVar(&storage, "max-storage", "0", "refuse new jobs and messages once artifacts, output and messages reach this `SIZE`, as in 500G; 0 means no limit")
 	s.StringVar(&disk, "max-disk", "0", "refuse writes once everything that it stores would exceed this `SIZE`, as in 500G; 0 means no limit")
 	s.IntVar(&slots, "max-slots", 0, "let its jobs hold at most `N` slots, counting each node of a multi-node job; 0 means no limit")
-	s.IntVar(&priority, "max-priority", entropy.MaxPriority, "reject its jobs above priority `N`; the highest priority means no limit")
+	s.IntVar(&priority, "max-priority", jobs.MaxPriority, "reject its jobs above priority `N`; the highest priority means no limit")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if s.NFlag() == 0 {
 			return cli.Usagef("no setting was given").WithHint("set a weight or a quota, as in entropy tenant set %s --max-gpus 4", args[0])
@@ -135,7 +137,7 @@ func tenantSetCommand(a *cli.App) *cobra.Command {
 		}
 		amounts := map[string]entropy.Amount{}
 		for name, text := range map[string]string{"max-gpus": gpus, "gpu-hours": hours, "max-storage": storage, "max-disk": disk} {
-			n, err := entropy.ParseAmount(text)
+			n, err := jobs.ParseAmount(text)
 			if err != nil {
 				return cli.Usagef("--%s: %s", name, entropy.AsError(err).Message).WithHint("write a number, as in --%s 4", name)
 			}
@@ -153,10 +155,10 @@ func tenantSetCommand(a *cli.App) *cobra.Command {
 			setIf(s.Changed("max-disk"), &t.MaxDisk, amounts["max-disk"])
 			setIf(s.Changed("max-slots"), &t.MaxSlots, slots)
 			setIf(s.Changed("max-priority"), &t.MaxPriority, &priority)
-			setIf(s.Changed("max-priority") && priority >= entropy.MaxPriority, &t.MaxPriority, nil)
+			setIf(s.Changed("max-priority") && priority >= jobs.MaxPriority, &t.MaxPriority, nil)
 			p.Tenants = maps.Clone(p.Tenants)
 			if p.Tenants == nil {
-				p.Tenants = make(map[string]entropy.TenantPolicy)
+				p.Tenants = make(map[string]service.TenantPolicy)
 			}
 			p.Tenants[args[0]] = t
 			return nil
@@ -175,7 +177,7 @@ func setIf[T any](given bool, at *T, to T) {
 	}
 }
 
-func tenantWords(t entropy.TenantPolicy) string {
+func tenantWords(t service.TenantPolicy) string {
 	words := []string{"weight " + cli.Float(cmp.Or(t.Weight, 1))}
 	add := func(limited bool, text string) {
 		if limited {

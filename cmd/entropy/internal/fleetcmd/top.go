@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
@@ -36,11 +37,11 @@ func topCommand(a *cli.App) *cobra.Command {
 		if !ok || !typed {
 			return cli.Usagef("top needs a terminal").WithHint("in a script, use entropy status -o json, or entropy jobs -o json")
 		}
-		service, err := a.Connect()
+		client, err := a.Connect()
 		if err != nil {
 			return err
 		}
-		t := &top{a: a, service: service, find: find, color: a.Env("NO_COLOR") == "" && a.Env("TERM") != "dumb"}
+		t := &top{a: a, client: client, find: find, color: a.Env("NO_COLOR") == "" && a.Env("TERM") != "dumb"}
 		return t.run(ctx, screen, keyboard)
 	})
 }
@@ -50,9 +51,9 @@ const topInterval = 2 * time.Second
 
 // top holds the screen state of "entropy top". One goroutine owns it.
 type top struct {
-	a       *cli.App
-	service cli.Client
-	color   bool
+	a      *cli.App
+	client cli.Client
+	color  bool
 
 	view      byte // 'j' jobs, 'w' workers, 'g' GPUs, 'u' queues or 'l' log
 	find      string
@@ -67,7 +68,7 @@ type top struct {
 	offline   string // the message of the last refresh that failed
 
 	status  entropy.Status
-	needs   entropy.Attention
+	needs   service.Attention
 	jobs    []*entropy.Job
 	more    bool // jobs is incomplete
 	workers []entropy.WorkerInfo
@@ -176,18 +177,18 @@ func (t *top) refresh(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, topTimeout)
 	defer cancel()
-	t.needs = attention(ctx, t.service, &t.status)
+	t.needs = attention(ctx, t.client, &t.status)
 }
 
 func (t *top) fetchView(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, topTimeout)
 	defer cancel()
-	if t.status, err = t.service.Status(ctx); err != nil {
+	if t.status, err = t.client.Status(ctx); err != nil {
 		return err
 	}
 	switch t.view {
 	case 'j', 'l':
-		page, more, err := jobcmd.Rows(ctx, t.service, entropy.JobFilter{OmitEnv: true, Search: t.find, Limit: 200})
+		page, more, err := jobcmd.Rows(ctx, t.client, entropy.JobFilter{OmitEnv: true, Search: t.find, Limit: 200})
 		if err != nil {
 			return err
 		}
@@ -197,15 +198,15 @@ func (t *top) fetchView(ctx context.Context) (err error) {
 		}
 		t.explain(ctx)
 		if t.view == 'l' && t.chosen != "" {
-			chunk, err := t.service.Log(ctx, entropy.LogQuery{JobID: t.logOf, Stream: "stdout", Offset: -32 << 10})
+			chunk, err := t.client.Log(ctx, entropy.LogQuery{JobID: t.logOf, Stream: "stdout", Offset: -32 << 10})
 			if t.log = string(chunk.Data); err != nil {
 				t.log = entropy.AsError(err).Message
 			}
 		}
 	case 'w', 'g':
-		t.workers, err = t.service.Workers(ctx)
+		t.workers, err = t.client.Workers(ctx)
 	case 'u':
-		t.policy, err = t.service.Policy(ctx)
+		t.policy, err = t.client.Policy(ctx)
 	}
 	return err
 }
@@ -215,7 +216,7 @@ func (t *top) explain(ctx context.Context) {
 	t.why = map[entropy.JobID]string{}
 	for _, j := range t.jobs {
 		if j.State == entropy.Pending && j.Array == nil && len(t.why) < 10 {
-			if x, err := t.service.Explain(ctx, j.ID); err == nil {
+			if x, err := t.client.Explain(ctx, j.ID); err == nil {
 				t.why[j.ID] = x.Summary
 			}
 		}
@@ -294,7 +295,7 @@ func (t *top) change(ctx context.Context, k string, j *entropy.Job) {
 	}
 	ask := func(what string, do jobcmd.Changer) {
 		t.prompt, t.onConfirm = what+" "+name+"? y/n", func(ctx context.Context) error {
-			_, err := do(t.service, ctx, j.ID, entropy.Operation{ID: entropy.NewID()})
+			_, err := do(t.client, ctx, j.ID, entropy.Operation{ID: entropy.NewID()})
 			return err
 		}
 	}
@@ -324,7 +325,7 @@ func (t *top) openLog(ctx context.Context, j *entropy.Job) {
 	ctx, cancel := context.WithTimeout(ctx, topTimeout)
 	defer cancel()
 	var err error
-	if t.logOf, err = jobcmd.SampleMember(ctx, t.service, j, entropy.Running, entropy.Failed, entropy.Succeeded); err != nil {
+	if t.logOf, err = jobcmd.SampleMember(ctx, t.client, j, entropy.Running, entropy.Failed, entropy.Succeeded); err != nil {
 		t.view, t.message = 'j', entropy.AsError(err).Message
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -33,7 +35,7 @@ func (t *top) draw(rows, columns int) []string {
 	waits := n[entropy.Pending] + n[entropy.Scheduled] + n[entropy.Retrying] + n[entropy.Lost]
 	hour := t.status.Rates["1h"]
 	lines := []string{t.paint(bold, cli.Shorten(fmt.Sprintf("Entropy  %d running, %d waiting, %d workers; last hour: %d succeeded, %d failed",
-		n[entropy.Running], waits, t.status.Workers[string(entropy.WorkerAlive)], hour.Succeeded, hour.Failed), columns))}
+		n[entropy.Running], waits, t.status.Workers[string(jobs.WorkerAlive)], hour.Succeeded, hour.Failed), columns))}
 	for _, line := range attentionLines(&t.needs, max(1, rows/5)) {
 		lines = append(lines, t.paint(red, cli.Shorten(line, columns)))
 	}
@@ -136,7 +138,7 @@ func (t *top) workerLines() (string, []topLine) {
 		if l := w.Load; l != nil {
 			load = fmt.Sprintf("%3.0f %%  %s  %s free", 100*l.CPU, human.Size(l.MemoryUsed), human.Size(l.DiskFree))
 		}
-		if w.State != entropy.WorkerAlive || !w.Schedulable() || len(w.Restrictions)+len(w.Alarms) > 0 {
+		if w.State != jobs.WorkerAlive || !w.Schedulable() || len(w.Restrictions)+len(w.Alarms) > 0 {
 			color = yellow
 		}
 		lines = append(lines, topLine{fmt.Sprintf("%-20s %-12s %3d of %-4s %s", cli.Shorten(string(w.ID), 20),
@@ -179,10 +181,10 @@ func (t *top) gpuLines() (string, []topLine) {
 func (t *top) queueLines() (string, []topLine) {
 	queues := maps.Clone(t.policy.Queues)
 	if queues == nil {
-		queues = map[string]entropy.QueuePolicy{}
+		queues = map[string]service.QueuePolicy{}
 	}
-	if _, ok := queues[entropy.DefaultQueue]; !ok {
-		queues[entropy.DefaultQueue] = entropy.QueuePolicy{}
+	if _, ok := queues[jobs.DefaultQueue]; !ok {
+		queues[jobs.DefaultQueue] = service.QueuePolicy{}
 	}
 	var lines []topLine
 	for _, name := range slices.Sorted(maps.Keys(queues)) {

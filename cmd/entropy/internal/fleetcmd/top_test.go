@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -18,15 +19,15 @@ func (slowAttention) Jobs(ctx context.Context, _ entropy.JobFilter) (entropy.Job
 	return entropy.JobPage{Jobs: []*entropy.Job{{ID: "a", State: entropy.Running}}}, ctx.Err()
 }
 
-func (slowAttention) Attention(ctx context.Context) (entropy.Attention, error) {
+func (slowAttention) Attention(ctx context.Context) (service.Attention, error) {
 	<-ctx.Done()
-	return entropy.Attention{}, ctx.Err()
+	return service.Attention{}, ctx.Err()
 }
 
 // proves O-2: top shows the jobs even if the check for what needs attention times out
 func TestTopWithSlowAttention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		v := &top{service: slowAttention{}, view: 'j'}
+		v := &top{client: slowAttention{}, view: 'j'}
 		v.refresh(t.Context())
 		if v.message != "" || len(v.jobs) != 1 || len(v.needs.Unchecked) != 1 {
 			t.Errorf("message %q, %d jobs, unchecked %q", v.message, len(v.jobs), v.needs.Unchecked)

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -20,7 +21,7 @@ many were lost to failures, and how long jobs waited. Pruned jobs are included. 
 counted in whole hours. A user sees only their own tenant.`
 
 func usageCommand(a *cli.App) *cobra.Command {
-	var q entropy.UsageQuery
+	var q service.UsageQuery
 	var since, until string
 	var asCSV bool
 	c := &cobra.Command{Use: "usage", Short: "Report CPU and GPU hours by user, tenant, queue or worker", Long: usageLong, Args: cli.Argument(0, 0, ""),
@@ -30,14 +31,14 @@ func usageCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&since, "since", "", "start at `TIME`: a date and time, or a duration ago such as 7d (default: 30 days before the end)")
 	c.Flags().StringVar(&until, "until", "", "end before `TIME` (default: now)")
 	c.Flags().BoolVar(&asCSV, "csv", false, "write CSV")
-	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, _ []string) error {
+	return a.ClientCommand(c, func(ctx context.Context, client cli.Client, _ []string) error {
 		if asCSV && a.Global.Output != cli.OutputText {
 			return cli.Usagef("--csv and --output are mutually exclusive")
 		}
 		if err := cmp.Or(cli.ReadPast("since", since, a.Now(), &q.Since), cli.ReadPast("until", until, a.Now(), &q.Until)); err != nil {
 			return err
 		}
-		report, err := service.Usage(ctx, q)
+		report, err := client.Usage(ctx, q)
 		switch {
 		case entropy.ErrorCode(err) == entropy.CodeNotFound:
 			return entropy.Errorf(entropy.CodeNotFound, "this control plane does not report usage").WithHint("upgrade it to 0.4.0 or later")
@@ -50,7 +51,7 @@ func usageCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-func drawUsage(a *cli.App, report *entropy.UsageReport) error {
+func drawUsage(a *cli.App, report *service.UsageReport) error {
 	const layout = "2006-01-02 15:04 MST"
 	a.Printf("From %s to %s\n\n", report.Since.Local().Format(layout), report.Until.Local().Format(layout))
 	t := new(cli.Table)
@@ -88,7 +89,7 @@ func efficiencyCell(efficiency *float64, measured, reserved float64) string {
 }
 
 // usageRecords returns a header and the rows. An unknown figure is empty.
-func usageRecords(report *entropy.UsageReport) [][]string {
+func usageRecords(report *service.UsageReport) [][]string {
 	records := [][]string{{report.By, "attempts", "wait_hours", "cpu_hours", "cpu_measured_hours", "cpu_used_hours", "cpu_efficiency", "cpu_lost_hours",
 		"gpu_hours", "gpu_measured_hours", "gpu_used_hours", "gpu_efficiency", "gpu_lost_hours"}}
 	for _, r := range report.Rows {

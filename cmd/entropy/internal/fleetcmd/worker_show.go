@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/internal/actorslots"
@@ -146,8 +147,8 @@ func resourceWords(r entropy.Resources) string {
 	for name, n := range r {
 		words[name] = n.String()
 	}
-	if n, ok := r[entropy.ResourceMemory]; ok {
-		words[entropy.ResourceMemory] = strings.ReplaceAll(human.Size(int64(n/entropy.Unit)), " ", "")
+	if n, ok := r[jobs.ResourceMemory]; ok {
+		words[jobs.ResourceMemory] = strings.ReplaceAll(human.Size(int64(n/entropy.Unit)), " ", "")
 	}
 	return cli.Pairs(words)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -31,7 +32,7 @@ func TestJobsOfAWorker(t *testing.T) {
 	service := pagedJobs{jobs: []*entropy.Job{
 		{ID: "new", Number: 1234, State: entropy.Running, Attempts: []entropy.Attempt{{WorkerID: "w1"}}},
 		{ID: "other", Number: 7, State: entropy.Running, Attempts: []entropy.Attempt{{WorkerID: "w10"}}},
-		{ID: "old", State: entropy.Running, Attempts: []entropy.Attempt{{WorkerID: "w2", Members: []entropy.JobMember{{WorkerID: "w2"}, {WorkerID: "w1"}}}}},
+		{ID: "old", State: entropy.Running, Attempts: []entropy.Attempt{{WorkerID: "w2", Members: []jobs.JobMember{{WorkerID: "w2"}, {WorkerID: "w1"}}}}},
 	}}
 	jobs, err := cli.JobsOn(t.Context(), service, "w1")
 	if err != nil {

@@ -11,6 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/authcmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/actorslots"
@@ -28,8 +32,8 @@ func listWorkers(a *cli.App, c *cobra.Command) *cobra.Command {
 	var gpus bool
 	c.Short, c.Args = "List workers", cli.Argument(0, 0, "")
 	c.Flags().BoolVar(&gpus, "gpus", false, "list the workers' GPUs with their model, memory, health and holders")
-	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, _ []string) error {
-		workers, err := service.Workers(ctx)
+	return a.ClientCommand(c, func(ctx context.Context, client cli.Client, _ []string) error {
+		workers, err := client.Workers(ctx)
 		if err != nil {
 			return err
 		}
@@ -38,18 +42,18 @@ func listWorkers(a *cli.App, c *cobra.Command) *cobra.Command {
 		}
 		var status entropy.Status // only the status includes the kind of each alarm
 		if slices.ContainsFunc(workers, func(w entropy.WorkerInfo) bool { return len(w.Alarms) > 0 }) {
-			status, _ = service.Status(ctx) // on failure, the list only lacks some notes
+			status, _ = client.Status(ctx) // on failure, the list only lacks some notes
 		}
 		now := a.Now()
 		return cli.List(a, workers, func(ws []entropy.WorkerInfo) *cli.Table { return workerTable(ws, alarms.Of(&status), now) })
 	})
 }
 
-func workerTable(workers []entropy.WorkerInfo, open []entropy.Alarm, now time.Time) *cli.Table {
+func workerTable(workers []entropy.WorkerInfo, open []service.Alarm, now time.Time) *cli.Table {
 	t := new(cli.Table)
 	head := []string{"NAME", "STATE", "SLOTS", "RUNNING", "SPOOLED", "HEARTBEAT", "HOST", "VERSION", "LABELS"}
 	gpus := slices.ContainsFunc(workers, func(w entropy.WorkerInfo) bool {
-		return w.Resources[entropy.ResourceGPU] > 0 || len(w.MissingDevices) > 0
+		return w.Resources[jobs.ResourceGPU] > 0 || len(w.MissingDevices) > 0
 	})
 	if gpus {
 		head = slices.Insert(head, 3, "GPUS")
@@ -73,7 +77,7 @@ func workerTable(workers []entropy.WorkerInfo, open []entropy.Alarm, now time.Ti
 }
 
 // slotCount returns a worker's slots, as in "4", or "4+1" if it also has an actor slot.
-func slotCount(w *entropy.Worker) string {
+func slotCount(w *jobs.Worker) string {
 	if n := actorslots.Of(w); n > 0 {
 		return strconv.Itoa(w.Slots) + "+" + strconv.Itoa(n)
 	}
@@ -81,14 +85,14 @@ func slotCount(w *entropy.Worker) string {
 }
 
 // WorkerState describes the state of a worker, as in "alive,draining".
-func WorkerState(w *entropy.Worker) string {
+func WorkerState(w *jobs.Worker) string {
 	words := []string{string(w.State)}
 	if w.EvacuationReason() != "" {
 		words = append(words, "evacuating")
 	} else if w.Draining {
 		words = append(words, "draining")
 	}
-	if w.Unfit != "" && w.State == entropy.WorkerAlive {
+	if w.Unfit != "" && w.State == jobs.WorkerAlive {
 		words = append(words, "unfit ("+cli.Shorten(cli.Printable(w.Unfit), 60)+")")
 	}
 	if w.Quarantined {
@@ -111,9 +115,9 @@ func WorkerState(w *entropy.Worker) string {
 
 // alarmWords returns the kind and tenant of each alarm about a worker's job results, as in ",failing for tenant lab".
 // It omits the alarms' details.
-func alarmWords(w entropy.WorkerID, open []entropy.Alarm) (words string) {
+func alarmWords(w entropy.WorkerID, open []service.Alarm) (words string) {
 	for _, a := range open {
-		if tenant, ok := strings.CutPrefix(a.Subject, string(w)+"/"); ok && (entropy.IsPeerChannel(a.Kind) || a.Kind == alarms.Braked || a.Kind == alarms.Hanging) {
+		if tenant, ok := strings.CutPrefix(a.Subject, string(w)+"/"); ok && (analysis.IsPeerChannel(a.Kind) || a.Kind == alarms.Braked || a.Kind == alarms.Hanging) {
 			words += "," + a.Kind + " for tenant " + cli.Printable(tenant)
 		}
 	}
@@ -124,10 +128,10 @@ func alarmWords(w entropy.WorkerID, open []entropy.Alarm) (words string) {
 func WorkerCommands(a *cli.App) []*cobra.Command {
 	return []*cobra.Command{
 		listWorkers(a, lsCommand("")), workerShowCommand(a), removeCommand(a),
-		modeCommand(a, entropy.WorkerDrain, "Stop assigning jobs to a worker and let its running jobs finish"),
-		modeCommand(a, entropy.WorkerResume, "Let a drained, evacuated or quarantined worker take jobs again"),
+		modeCommand(a, jobs.WorkerDrain, "Stop assigning jobs to a worker and let its running jobs finish"),
+		modeCommand(a, jobs.WorkerResume, "Let a drained, evacuated or quarantined worker take jobs again"),
 		evacuateCommand(a),
-		modeCommand(a, entropy.WorkerQuarantine, "Mark a worker as unreliable and stop assigning jobs to it"),
+		modeCommand(a, jobs.WorkerQuarantine, "Mark a worker as unreliable and stop assigning jobs to it"),
 		authcmd.PairCommand(a),
 		authcmd.RevokeWorkerCommand(a),
 	}
@@ -144,31 +148,31 @@ func modeCommand(a *cli.App, mode entropy.WorkerMode, short string) *cobra.Comma
 	c.Flags().StringVar(&reason, "reason", "", "reason to show in the worker's state")
 	c.Flags().StringVar(&gpu, "gpu", "", "apply to one GPU only, given by `NUMBER` or UUID; the worker's other GPUs are not affected")
 	var wait bool
-	if mode == entropy.WorkerDrain {
+	if mode == jobs.WorkerDrain {
 		c.Flags().BoolVar(&wait, "wait", false, "wait until its jobs have ended and their results have arrived; fail if it is lost or resumed first")
 	}
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		if err := entropy.ValidateID("worker name", args[0]); err != nil {
+		if err := core.ValidateID("worker name", args[0]); err != nil {
 			return err
 		}
-		service, err := a.Connect()
+		client, err := a.Connect()
 		if err != nil {
 			return err
 		}
 		op := entropy.Operation{ID: entropy.NewID(), Reason: reason, Device: gpu}
 		var info entropy.WorkerInfo
-		resumes, evacuated := mode == entropy.WorkerResume && gpu == "", false
+		resumes, evacuated := mode == jobs.WorkerResume && gpu == "", false
 		p := a.NewPatience(cli.SendPatience)
 		err = p.Do(ctx, func() (err error) {
 			if resumes && !evacuated {
-				workers, _ := service.Workers(ctx) // the list only decides a note
+				workers, _ := client.Workers(ctx) // the list only decides a note
 				evacuated = slices.ContainsFunc(workers, func(w entropy.WorkerInfo) bool { return string(w.ID) == args[0] && w.EvacuateBy != nil })
 			}
-			info, err = service.SetWorker(ctx, entropy.WorkerID(args[0]), mode, op)
+			info, err = client.SetWorker(ctx, entropy.WorkerID(args[0]), mode, op)
 			return err
 		})
 		if err == nil && wait {
-			info, err = awaitDrained(ctx, a, service, info.ID, gpu)
+			info, err = awaitDrained(ctx, a, client, info.ID, gpu)
 		}
 		if err != nil {
 			return err

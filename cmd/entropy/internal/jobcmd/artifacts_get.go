@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/download"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
@@ -37,7 +38,7 @@ func downloadArtifacts(ctx context.Context, a *cli.App, service cli.Client, dir 
 			case len(names) > 0 && !slices.Contains(names, f.Name):
 			case download.CheckName(name) != nil:
 				problem = errors.Join(problem, fmt.Errorf("write %s: %w", name, download.CheckName(name)))
-			case !entropy.LocalPath(f.Name) || !filepath.IsLocal(name):
+			case !jobs.LocalPath(f.Name) || !filepath.IsLocal(name):
 				problem = cmp.Or(problem, error(entropy.Errorf(entropy.CodeInvalid, "artifact %q would be written outside the output directory", f.Name)))
 			case isDownloaded(ctx, root, name, &f):
 				problem = cmp.Or(problem, printFile(a, dir, name, &f))

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -170,7 +171,7 @@ func bulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, do bool) erro
 
 func countSelected(ctx context.Context, a *cli.App, service cli.Client, r *entropy.BulkRequest, filters []entropy.JobFilter) error {
 	r.DryRun = true
-	reply := entropy.BulkReply{Items: []entropy.BulkItem{}}
+	reply := entropy.BulkReply{Items: []jobs.BulkItem{}}
 	for _, r.Filter = range filters {
 		part, err := cli.Patiently(ctx, a, func() (entropy.BulkReply, error) { return service.Bulk(ctx, *r) })
 		if err != nil {
@@ -198,7 +199,7 @@ func countSelected(ctx context.Context, a *cli.App, service cli.Client, r *entro
 }
 
 // printItem prints the result for one job. In text output, errors go to stderr.
-func printItem(a *cli.App, verb entropy.Verb, it *entropy.BulkItem) error {
+func printItem(a *cli.App, verb entropy.Verb, it *jobs.BulkItem) error {
 	if a.Global.Output != cli.OutputText {
 		return a.WriteLine(it)
 	}

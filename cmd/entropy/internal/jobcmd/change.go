@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
@@ -169,7 +170,7 @@ func warnOfRerun(ctx context.Context, a *cli.App, service cli.Client, index *rer
 
 // warnOfStaleDependents names the jobs that ran after a retried job because of ":end", and so were not retried. Each
 // search reads many jobs, so it covers only the first few items. The warning is optional, so errors are ignored.
-func warnOfStaleDependents(ctx context.Context, a *cli.App, service cli.Client, items []entropy.BulkItem) {
+func warnOfStaleDependents(ctx context.Context, a *cli.App, service cli.Client, items []jobs.BulkItem) {
 	var stale []string
 	for _, it := range items[:min(len(items), 10)] {
 		if it.New == "" {
@@ -178,8 +179,8 @@ func warnOfStaleDependents(ctx context.Context, a *cli.App, service cli.Client, 
 		page, _ := service.Jobs(ctx, entropy.JobFilter{OmitEnv: true, Collapse: true, Search: string(it.ID)})
 		for _, j := range page.Jobs {
 			ran := j.State == entropy.Succeeded || j.State == entropy.Running
-			retried := slices.ContainsFunc(items, func(o entropy.BulkItem) bool { return o.ID == j.ID || o.New == j.ID })
-			if ran && !retried && slices.ContainsFunc(j.Spec.After, func(d entropy.Dependency) bool { return d.Job == it.ID && d.On == entropy.OnEnd }) &&
+			retried := slices.ContainsFunc(items, func(o jobs.BulkItem) bool { return o.ID == j.ID || o.New == j.ID })
+			if ran && !retried && slices.ContainsFunc(j.Spec.After, func(d entropy.Dependency) bool { return d.Job == it.ID && d.On == jobs.OnEnd }) &&
 				!slices.Contains(stale, numberAndName(j)) {
 				stale = append(stale, numberAndName(j))
 			}

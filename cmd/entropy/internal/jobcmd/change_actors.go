@@ -52,11 +52,11 @@ type selectedActors struct {
 }
 
 // add examines a page of results, and returns those to report. With --user, sparing actors is the purpose, and no failure.
-func (s *selectedActors) add(r *entropy.BulkRequest, items []entropy.BulkItem) []entropy.BulkItem {
+func (s *selectedActors) add(r *entropy.BulkRequest, items []jobs.BulkItem) []jobs.BulkItem {
 	if s.canceled == nil {
 		s.canceled = map[entropy.JobID]bool{}
 	}
-	return slices.DeleteFunc(items, func(it entropy.BulkItem) bool {
+	return slices.DeleteFunc(items, func(it jobs.BulkItem) bool {
 		if it.Error == nil && selectsActors(r) && !r.DryRun {
 			s.canceled[it.ID] = true
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -71,7 +72,7 @@ func listCheckpoints(ctx context.Context, a *cli.App, ref string) error {
 	if len(j.Checkpoints) == 0 {
 		a.Notef("%s", whyNoCheckpoint(j))
 	}
-	return cli.List(a, j.ResumeFrom(), func(all []entropy.Checkpoint) *cli.Table {
+	return cli.List(a, j.ResumeFrom(), func(all []jobs.Checkpoint) *cli.Table {
 		t := new(cli.Table)
 		t.Row("BACK", "SAVED", "ATTEMPT", "SEQ", "FILES", "SIZE", "SAVED BY")
 		for i, c := range all {

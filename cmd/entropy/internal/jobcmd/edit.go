@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -45,7 +46,7 @@ func editCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		r.Operation.ID = entropy.NewID()
-		result, err := cli.Patiently(ctx, a, func() (entropy.EditResult, error) { return service.Edit(ctx, old.ID, r) })
+		result, err := cli.Patiently(ctx, a, func() (jobs.EditResult, error) { return service.Edit(ctx, old.ID, r) })
 		if entropy.ErrorCode(err) == entropy.CodeNotFound && reasons.NoLevel(service) && reasons.UnknownRoute.In(entropy.AsError(err).Message) {
 			return errors.New("the control plane is of an earlier release, which cannot edit jobs; upgrade it")
 		} else if err != nil {
@@ -56,7 +57,7 @@ func editCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-func reportEdit(ctx context.Context, a *cli.App, service cli.Client, r entropy.EditResult) error {
+func reportEdit(ctx context.Context, a *cli.App, service cli.Client, r jobs.EditResult) error {
 	j, outcome := r.Job, "edited"
 	held := j.Held || j.Stopped
 	if j.Array != nil {

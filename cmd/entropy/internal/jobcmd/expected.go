@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -25,7 +26,7 @@ func spanRange(low, high time.Duration) string {
 }
 
 // usualOf returns the usual duration of a job or of an array's members, or "".
-func usualOf(x *entropy.Expected) string {
+func usualOf(x *jobs.Expected) string {
 	if x == nil {
 		return ""
 	}
@@ -33,7 +34,7 @@ func usualOf(x *entropy.Expected) string {
 }
 
 // expectedEnd returns when a job or array should end, as in "in 40s-55s", or "".
-func expectedEnd(x *entropy.Expected, now time.Time) string {
+func expectedEnd(x *jobs.Expected, now time.Time) string {
 	if x == nil || x.EndFrom == nil || x.EndTo == nil {
 		return ""
 	}
@@ -45,11 +46,11 @@ func expectedEnd(x *entropy.Expected, now time.Time) string {
 }
 
 // ExpectedOf returns the expected times in a few words, as in "usually takes 3s-4s, should end in 40s-55s", or "".
-func ExpectedOf(x *entropy.Expected, now time.Time) string {
+func ExpectedOf(x *jobs.Expected, now time.Time) string {
 	return expectedWords(x, now, ", should end ")
 }
 
-func expectedWords(x *entropy.Expected, now time.Time, beforeEnd string) string {
+func expectedWords(x *jobs.Expected, now time.Time, beforeEnd string) string {
 	if x == nil {
 		return ""
 	}
@@ -103,7 +104,7 @@ func (w *waiter) noteExpected(ctx context.Context, id entropy.JobID) {
 }
 
 // expectedLine returns the time estimate line of "entropy explain", or "".
-func expectedLine(x *entropy.Expected, now time.Time) string {
+func expectedLine(x *jobs.Expected, now time.Time) string {
 	if x == nil {
 		return ""
 	}

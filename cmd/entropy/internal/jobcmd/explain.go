@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/installed"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -109,7 +110,7 @@ func explained(x *entropy.Explanation) string {
 }
 
 // hurdles formats the causes that block a job or action, or the summary if there are none.
-func hurdles(causes []entropy.Hurdle, summary string) string {
+func hurdles(causes []jobs.Hurdle, summary string) string {
 	var b strings.Builder
 	if len(causes) == 0 {
 		b.WriteString("  " + cli.Printable(summary) + "\n")

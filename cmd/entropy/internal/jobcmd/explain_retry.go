@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/joblabel"
@@ -23,7 +24,7 @@ const maxTraced = 200
 // at once if one of the job's dependencies has not succeeded, so improveFixes suggests retrying that dependency
 // instead. If array is not nil, the job is a member that was chosen to represent that array.
 func improveFixes(ctx context.Context, a *cli.App, service cli.Client, x *entropy.Explanation, array *entropy.Job) {
-	if !slices.ContainsFunc(x.Causes, func(c entropy.Hurdle) bool { return c.Fix != "" }) {
+	if !slices.ContainsFunc(x.Causes, func(c jobs.Hurdle) bool { return c.Fix != "" }) {
 		return
 	}
 	j, err := service.Job(ctx, x.JobID)
@@ -46,10 +47,10 @@ func improveFixes(ctx context.Context, a *cli.App, service cli.Client, x *entrop
 	}
 	for i := range x.Causes {
 		c := &x.Causes[i]
-		if c.Code == entropy.HurdleFailed || c.Code == entropy.HurdleCanceled {
+		if c.Code == jobs.HurdleFailed || c.Code == jobs.HurdleCanceled {
 			x.Notes = append(x.Notes, t.improveRetry(ctx, c, j, subject)...)
 		}
-		if c.Code == entropy.HurdleDependency && c.Fix != "" {
+		if c.Code == jobs.HurdleDependency && c.Fix != "" {
 			if up := awaited(ctx, service, j); up != nil {
 				c.Fix = "entropy explain " + t.ref(up)
 			}
@@ -83,7 +84,7 @@ func numberAndName(j *entropy.Job) string { return joblabel.Of(string(j.ID), j.N
 
 // improveRetry rewrites c.Fix, the command suggested for the failed or canceled job j, and returns notes for the user.
 // The subject argument is what the user should retry: either j or its array.
-func (t *tracer) improveRetry(ctx context.Context, c *entropy.Hurdle, j, subject *entropy.Job) (notes []string) {
+func (t *tracer) improveRetry(ctx context.Context, c *jobs.Hurdle, j, subject *entropy.Job) (notes []string) {
 	if subject != j && reasons.RetryCommand.In(c.Fix) {
 		c.Fix = strings.TrimSuffix(c.Fix, string(j.ID)) + "--dependents " + t.ref(subject)
 	}
@@ -164,7 +165,7 @@ func (t *tracer) fix(ctx context.Context, j *entropy.Job) string {
 // or if the job was canceled, because "retry --dependents" skips canceled jobs.
 func (t *tracer) trace(ctx context.Context, j *entropy.Job) (stuck *entropy.Job) {
 	root := true
-	for _, d := range entropy.SubmittedDependencies(j.Spec.After) {
+	for _, d := range jobs.SubmittedDependencies(j.Spec.After) {
 		if !d.NeedsSuccess() || len(t.seen) >= maxTraced {
 			continue
 		}

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/jobref"
@@ -20,11 +22,11 @@ const (
 
 // failuresOf describes the failures of an array by cause, or returns "" if it has none. Unless original is set, j must
 // come from [withRetries].
-func failuresOf(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, original bool) string {
+func failuresOf(ctx context.Context, a *cli.App, client cli.Client, j *entropy.Job, original bool) string {
 	if j.Array == nil || j.Array.States[entropy.Failed]+j.Array.Held == 0 {
 		return ""
 	}
-	f, err := service.ArrayFailures(ctx, j.ID, !original && j.Array.Retries != nil)
+	f, err := client.ArrayFailures(ctx, j.ID, !original && j.Array.Retries != nil)
 	if err != nil {
 		a.Notef("cannot read the causes of the failures: %s", cli.Printable(entropy.AsError(err).Message))
 	}
@@ -38,7 +40,7 @@ func failuresOf(ctx context.Context, a *cli.App, service cli.Client, j *entropy.
 			c.Message += ": " + cli.Shorten(c.LastLine, 200)
 		}
 		fmt.Fprintf(&b, "%6d  %s\n", c.Count, cli.Printable(c.Message))
-		for _, line := range causeMembers(ctx, service, c) {
+		for _, line := range causeMembers(ctx, client, c) {
 			fmt.Fprintf(&b, "%8s%s\n", "", cli.Printable(line))
 		}
 	}
@@ -52,12 +54,12 @@ func failuresOf(ctx context.Context, a *cli.App, service cli.Client, j *entropy.
 }
 
 // causeMembers returns lines that list the members with one cause of failure, and lead to the first of them.
-func causeMembers(ctx context.Context, service cli.Client, c entropy.FailureCause) []string {
+func causeMembers(ctx context.Context, client cli.Client, c service.FailureCause) []string {
 	var indexes []string
 	var first *entropy.Job
 	for _, id := range c.Members[:min(len(c.Members), shownMembers)] {
-		if m, err := service.Job(ctx, id); err == nil { // the ID of a single member's retry lacks the index
-			indexes, first = append(indexes, m.Spec.Env[entropy.EnvIndex]), cmp.Or(first, m)
+		if m, err := client.Job(ctx, id); err == nil { // the ID of a single member's retry lacks the index
+			indexes, first = append(indexes, m.Spec.Env[jobs.EnvIndex]), cmp.Or(first, m)
 		}
 	}
 	if first == nil {
@@ -67,7 +69,7 @@ func causeMembers(ctx context.Context, service cli.Client, c entropy.FailureCaus
 	if values := paramsOf(&first.Spec); values != "" {
 		example += " (" + cli.Shorten(values, 120) + ")"
 	}
-	if example += ": " + diagnosis(first, jobref.OfMember(ctx, service, first)); c.Count == 1 {
+	if example += ": " + diagnosis(first, jobref.OfMember(ctx, client, first)); c.Count == 1 {
 		return []string{example}
 	}
 	all := "members " + strings.Join(indexes, ", ")

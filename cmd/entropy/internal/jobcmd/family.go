@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -88,15 +89,15 @@ func connectTree(ctx context.Context, a *cli.App, ref string) (entropy.JobID, er
 }
 
 // treeTable lists jobs below their parents, the oldest first. A job is indented by its depth even if its parent is not listed.
-func treeTable(jobs []*entropy.Job, now time.Time) *cli.Table {
-	jobs = slices.Clone(jobs)
-	slices.Reverse(jobs)
+func treeTable(list []*entropy.Job, now time.Time) *cli.Table {
+	list = slices.Clone(list)
+	slices.Reverse(list)
 	listed, children := map[entropy.JobID]bool{}, map[entropy.JobID][]*entropy.Job{}
-	top := entropy.MaxDepth
-	for _, j := range jobs {
+	top := jobs.MaxDepth
+	for _, j := range list {
 		listed[j.ID], top = true, min(top, len(j.Ancestors()))
 	}
-	for _, j := range jobs {
+	for _, j := range list {
 		parent := j.Parent()
 		if !listed[parent] {
 			parent = ""

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/download"
@@ -201,7 +202,7 @@ func drawDeliveries(a *cli.App, j *entropy.Job) {
 	}
 }
 
-func describeDelivery(j *entropy.Job, d *entropy.FileDelivery) (lines []string) {
+func describeDelivery(j *entropy.Job, d *jobs.FileDelivery) (lines []string) {
 	switch until := d.ExpiresAt.Format(time.DateOnly); {
 	case d.Pending && d.Problem == "":
 		lines = append(lines, "in transit")

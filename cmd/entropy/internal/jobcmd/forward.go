@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/internal/tunnel"
@@ -162,7 +163,7 @@ func (f *forwarder) listen(ctx context.Context, p portPair) error {
 // forwardConn forwards one connection to the job.
 func (f *forwarder) forwardConn(ctx context.Context, conn net.Conn, port int) {
 	defer conn.Close()
-	far, err := f.service.OpenTunnel(ctx, entropy.TunnelRequest{JobID: f.id, Port: port})
+	far, err := f.service.OpenTunnel(ctx, jobs.TunnelRequest{JobID: f.id, Port: port})
 	if err == nil {
 		defer context.AfterFunc(ctx, func() { far.Close() })()
 		err = tunnel.Carry(far, conn)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
@@ -59,7 +60,7 @@ func noteRetriedCopy(ctx context.Context, a *cli.App, service cli.Client, j *ent
 }
 
 // noteRetriedCopies calls noteRetriedCopy for the first few jobs that a bulk request has created.
-func noteRetriedCopies(ctx context.Context, a *cli.App, service cli.Client, r *entropy.BulkRequest, items []entropy.BulkItem) {
+func noteRetriedCopies(ctx context.Context, a *cli.App, service cli.Client, r *entropy.BulkRequest, items []jobs.BulkItem) {
 	for _, it := range items[:min(len(items), 3)] {
 		if it.New == "" {
 			continue

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -58,8 +59,8 @@ func prioritizeCommand(a *cli.App) *cobra.Command {
 		Example: "  entropy prioritize --priority 50 17"}
 	c.Flags().StringVar(&priority, "priority", "", "new priority, a `NUMBER` from -100 to 100; higher runs first (required)")
 	read := func(_ *cobra.Command, _ []string) (err error) {
-		if r.Priority, err = strconv.Atoi(priority); err != nil || r.Priority < entropy.MinPriority || r.Priority > entropy.MaxPriority {
-			return cli.Usagef("--priority must be an integer from %d to %d, not %q", entropy.MinPriority, entropy.MaxPriority, priority)
+		if r.Priority, err = strconv.Atoi(priority); err != nil || r.Priority < jobs.MinPriority || r.Priority > jobs.MaxPriority {
+			return cli.Usagef("--priority must be an integer from %d to %d, not %q", jobs.MinPriority, jobs.MaxPriority, priority)
 		}
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/floor"
@@ -23,7 +24,7 @@ func checkArrived(ctx context.Context, service cli.Client, j *entropy.Job, attem
 		return nil
 	}
 	x, err := service.Explain(ctx, j.ID)
-	if err == nil && slices.ContainsFunc(x.Causes, func(c entropy.Hurdle) bool { return c.Code == floor.Hurdle }) {
+	if err == nil && slices.ContainsFunc(x.Causes, func(c jobs.Hurdle) bool { return c.Code == floor.Hurdle }) {
 		return entropy.Errorf(entropy.CodeConflict, "job %s: %s", cli.JobRef(j), x.Summary).WithHint("%s", floor.AdviceFor(x.Summary))
 	}
 	return err

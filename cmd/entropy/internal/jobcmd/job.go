@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/checkout"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
@@ -287,7 +288,7 @@ func hostsOf(n *entropy.Nodes) string {
 	if n.Share {
 		text += "; members may share a host"
 	}
-	if n.Launch == entropy.LaunchFirst {
+	if n.Launch == jobs.LaunchFirst {
 		text += "; member 0 starts the others"
 	}
 	return text
@@ -302,7 +303,7 @@ func rankTable(a *cli.App, at *entropy.Attempt) *cli.Table {
 		switch {
 		case end == "":
 			end = "live"
-		case m.End == entropy.EndPreempted:
+		case m.End == jobs.EndPreempted:
 			end = "stopped"
 		}
 		if m.Reason == entropy.ReasonMember {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/analysis/accounting"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -14,7 +15,7 @@ import (
 
 const unknown = "unknown"
 
-func noticesOf(j *entropy.Job) []entropy.JobNotice {
+func noticesOf(j *entropy.Job) []jobs.JobNotice {
 	if j.Activity == nil {
 		return nil
 	}
@@ -49,7 +50,7 @@ func usageFacts(j *entropy.Job, add func(label, value string)) {
 	if n := requested(t, entropy.ResourceCPU); n > 0 {
 		cpu += fmt.Sprintf("; %g requested", n)
 	}
-	if n := requested(t, entropy.ResourceMemory); n > 0 {
+	if n := requested(t, jobs.ResourceMemory); n > 0 {
 		memory += "; " + human.Size(int64(n)) + " requested"
 	}
 	add("CPU", cpu)
@@ -108,7 +109,7 @@ func percentOrUnknown(share *float64) string {
 
 // CurrentUse returns the CPU, memory and GPU use of a running job for a narrow table. An unknown figure is "?".
 func CurrentUse(j *entropy.Job) (cpu, memory, gpu string) {
-	s := new(entropy.Sample)
+	s := new(jobs.Sample)
 	if j.Activity != nil && j.Activity.Total != nil {
 		s = j.Activity.Total
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -184,7 +185,7 @@ func printAllIDs(ctx context.Context, a *cli.App, service cli.Client, filter ent
 	}
 	// A large array creates its members gradually. If all of them match, its own ID stands for the uncreated ones.
 	for _, id := range slices.Sorted(maps.Keys(members)) {
-		if members[id] < entropy.ArrayPiece {
+		if members[id] < jobs.ArrayPiece {
 			continue
 		}
 		switch partial, err := hasUncreated(ctx, service, id, members[id]); {
@@ -206,7 +207,7 @@ func hasUncreated(ctx context.Context, service cli.Client, array entropy.JobID, 
 	if entropy.ErrorCode(err) == entropy.CodeNotFound {
 		return false, nil
 	}
-	return err == nil && j.Array != nil && j.Array.Count > max(n, entropy.MaxArray) && (!j.State.Terminal() || j.Array.States[entropy.Canceled] > 0), err
+	return err == nil && j.Array != nil && j.Array.Count > max(n, jobs.MaxArray) && (!j.State.Terminal() || j.Array.States[entropy.Canceled] > 0), err
 }
 
 // fullPage lists jobs up to the filter's limit. When filtering by user or text it may need several requests, because an older
@@ -251,16 +252,16 @@ func jobRow(j *entropy.Job, now time.Time) []string {
 }
 
 // jobTable lists jobs. If parents is set and any job has a parent, it adds a PARENT column.
-func jobTable(jobs []*entropy.Job, now time.Time, parents bool) *cli.Table {
-	parents = parents && slices.ContainsFunc(jobs, func(j *entropy.Job) bool { return j.Parent() != "" })
-	refs := make(map[entropy.JobID]string, len(jobs))
-	for _, j := range jobs {
+func jobTable(list []*entropy.Job, now time.Time, parents bool) *cli.Table {
+	parents = parents && slices.ContainsFunc(list, func(j *entropy.Job) bool { return j.Parent() != "" })
+	refs := make(map[entropy.JobID]string, len(list))
+	for _, j := range list {
 		refs[j.ID] = cli.JobRef(j)
 	}
 	t := new(cli.Table)
-	expected := slices.ContainsFunc(jobs, func(j *entropy.Job) bool { return j.Expected != nil })
-	reported := slices.ContainsFunc(jobs, func(j *entropy.Job) bool { return j.Progress != nil })
-	swept := slices.ContainsFunc(jobs, func(j *entropy.Job) bool { return len(j.Spec.ParamNames()) > 0 })
+	expected := slices.ContainsFunc(list, func(j *entropy.Job) bool { return j.Expected != nil })
+	reported := slices.ContainsFunc(list, func(j *entropy.Job) bool { return j.Progress != nil })
+	swept := slices.ContainsFunc(list, func(j *entropy.Job) bool { return len(j.Spec.ParamNames()) > 0 })
 	add := func(row []string, values, progress, usual, end, parent string) {
 		if swept {
 			row = slices.Insert(slices.Clone(row), len(row)-1, cli.Dash(values))
@@ -277,8 +278,8 @@ func jobTable(jobs []*entropy.Job, now time.Time, parents bool) *cli.Table {
 		t.Row(row...)
 	}
 	add(jobColumns, "PARAMETERS", "PROGRESS", "USUAL", "ENDS", "PARENT")
-	for _, j := range jobs {
-		progress := cmp.Or(j.Progress, new(entropy.Progress)).String()
+	for _, j := range list {
+		progress := cmp.Or(j.Progress, new(jobs.Progress)).String()
 		add(jobRow(j, now), paramsOf(&j.Spec), progress, usualOf(j.Expected), expectedEnd(j.Expected, now),
 			cli.Dash(cmp.Or(refs[j.Parent()], string(j.Parent()))))
 	}

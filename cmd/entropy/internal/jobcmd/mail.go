@@ -13,7 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	apijobs "github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
@@ -30,19 +32,19 @@ func ownMailbox(a *cli.App, command string) (cli.Client, entropy.JobID, error) {
 	if !submit.InActor(a) {
 		return nil, "", cli.Usagef("entropy %s works only inside a job that was submitted with --actor", command)
 	}
-	service, err := a.Connect()
-	return service, a.Finder().Spawner().JobID, err
+	client, err := a.Connect()
+	return client, a.Finder().Spawner().JobID, err
 }
 
 // mailBody reads the body of a message: JSON, @FILE, or - for standard input.
 func mailBody(a *cli.App, arg string) (json.RawMessage, error) {
 	text, err := []byte(arg), error(nil)
 	if name, ok := strings.CutPrefix(arg, "@"); ok {
-		text, err = textfile.ReadFile(name, entropy.MaxRequest)
+		text, err = textfile.ReadFile(name, service.MaxRequest)
 	} else if arg == "-" {
 		in, unreadable := textfile.NewReader(a.Stdin, textfile.Options{})
 		if err = unreadable; err == nil {
-			text, err = textfile.ReadAll(in, entropy.MaxRequest)
+			text, err = textfile.ReadAll(in, service.MaxRequest)
 		}
 	}
 	if err != nil {
@@ -51,12 +53,12 @@ func mailBody(a *cli.App, arg string) (json.RawMessage, error) {
 	if !json.Valid(text) {
 		return nil, cli.Usagef("the message is not valid JSON").WithHint(`quote it for the shell, as in '{"n": 3}'; text needs both kinds of quotes, as in '"stop"'`)
 	}
-	return entropy.CompactMail(text)
+	return apijobs.CompactMail(text)
 }
 
 // printBody prints the body of a message or a reply as one line.
 func printBody(a *cli.App, body json.RawMessage) error {
-	if plain, err := entropy.CompactMail(body); err == nil { // remove JSON escapes that were added in transit
+	if plain, err := apijobs.CompactMail(body); err == nil { // remove JSON escapes that were added in transit
 		body = plain
 	}
 	return a.Printf("%s\n", body)
@@ -80,7 +82,7 @@ func sendArguments(c *cobra.Command, args []string) error {
 }
 
 func sendCommand(a *cli.App) *cobra.Command {
-	var m entropy.Outgoing
+	var m apijobs.Outgoing
 	var ask bool
 	var timeout, delay time.Duration
 	c := &cobra.Command{Use: "send [--ask] JOB JSON", Short: "Send a message to an actor", Long: sendLong, Args: sendArguments,
@@ -112,25 +114,25 @@ func sendCommand(a *cli.App) *cobra.Command {
 }
 
 // sendMail sends a message, and waits for the reply unless timeout is 0.
-func sendMail(ctx context.Context, a *cli.App, ref string, m entropy.Outgoing, timeout time.Duration) error {
-	service, err := a.Connect()
+func sendMail(ctx context.Context, a *cli.App, ref string, m apijobs.Outgoing, timeout time.Duration) error {
+	client, err := a.Connect()
 	if err != nil {
 		return err
 	}
 	if m.Key == "" {
 		m.Key = entropy.NewID()
 	}
-	if to, err := cli.Patiently(ctx, a, func() (*apijobs.ActorName, error) { return cli.NamedRecipient(ctx, service, ref) }); err != nil {
+	if to, err := cli.Patiently(ctx, a, func() (*apijobs.ActorName, error) { return cli.NamedRecipient(ctx, client, ref) }); err != nil {
 		return err
 	} else if to != nil {
-		return sendNamed(ctx, a, service, *to, m, timeout)
+		return sendNamed(ctx, a, client, *to, m, timeout)
 	}
-	ids, err := a.ResolveJobs(ctx, service, []string{ref})
+	ids, err := a.ResolveJobs(ctx, client, []string{ref})
 	if err != nil {
 		return err
 	}
 	id := ids[0]
-	sent, err := cli.Patiently(ctx, a, func() (entropy.Sent, error) { return service.Send(ctx, id, m) })
+	sent, err := cli.Patiently(ctx, a, func() (apijobs.Sent, error) { return client.Send(ctx, id, m) })
 	switch {
 	case err != nil:
 		return sendError(err, m.Key)
@@ -139,9 +141,9 @@ func sendMail(ctx context.Context, a *cli.App, ref string, m entropy.Outgoing, t
 	case timeout == 0:
 		return a.One(sent, func() error { return a.Printf("%d\n", sent.Number) })
 	}
-	var reply entropy.MailReply
+	var reply apijobs.MailReply
 	err = poll(ctx, a, timeout, func(ctx context.Context, wait time.Duration) (_ bool, err error) {
-		reply, err = service.AwaitReply(ctx, id, sent.Number, wait)
+		reply, err = client.AwaitReply(ctx, id, sent.Number, wait)
 		return reply.Body != nil, cmp.Or(err, reply.CheckKey(m.Key))
 	})
 	if errors.Is(err, errPollTimeout) {
@@ -176,7 +178,7 @@ func poll(ctx context.Context, a *cli.App, timeout time.Duration, try func(ctx c
 	for p := a.NewPatience(cli.WatchPatience); ; {
 		var done bool
 		err := p.Do(limited, func() (err error) {
-			wait := entropy.MaxWait / 2
+			wait := service.MaxWait / 2
 			if timeout > 0 {
 				wait = min(wait, time.Until(end))
 			}
@@ -214,7 +216,7 @@ func replyCommand(a *cli.App) *cobra.Command {
 				return number, nil
 			})
 		}
-		return errOr(err, func() error { return service.Reply(ctx, self, number, entropy.MailReply{Body: body}) })
+		return errOr(err, func() error { return service.Reply(ctx, self, number, apijobs.MailReply{Body: body}) })
 	})
 }
 
@@ -226,7 +228,7 @@ func signalCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "signal JOB SIGNAL", Short: "Send a signal to a running job", Long: signalLong,
 		Example: "  entropy signal 17 USR1", Args: cli.Argument(2, 2, "a job and a signal")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		name, err := entropy.ParseSignal(args[1])
+		name, err := apijobs.ParseSignal(args[1])
 		if err != nil {
 			return err
 		}
@@ -234,7 +236,7 @@ func signalCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return service.Signal(ctx, id, entropy.SignalRequest{Signal: name})
+		return service.Signal(ctx, id, apijobs.SignalRequest{Signal: name})
 	})
 }
 
@@ -247,11 +249,11 @@ snooze exits with 75, and the job must exit with that code too, so call it with 
 func snoozeCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "snooze DURATION", Short: "Run the job again later, inside a job", Long: snoozeLong, Args: cli.Argument(1, 1, "a duration")}
 	return a.Command(c, func(_ context.Context, args []string) error {
-		d, err := entropy.ParseDuration(args[0])
+		d, err := core.ParseDuration(args[0])
 		switch {
 		case err != nil:
 			return err
-		case d < 0 || d > entropy.MaxSnooze:
+		case d < 0 || d > apijobs.MaxSnooze:
 			return cli.Usagef("the duration must be between 0 and 24h, not %s", d)
 		case a.Env("ENTROPY_PROGRESS") == "":
 			return cli.Usagef("snooze works only inside a job")
@@ -267,7 +269,7 @@ func snooze(a *cli.App, d time.Duration) error {
 		return err
 	}
 	_, err = fmt.Fprintf(f, "\nsnooze %s\n", d)
-	return errOr(errors.Join(err, f.Close()), func() error { return cli.Outcome{Code: entropy.ExitSnooze} })
+	return errOr(errors.Join(err, f.Close()), func() error { return cli.Outcome{Code: apijobs.ExitSnooze} })
 }
 
 // errOr returns err if it is not nil, and otherwise the result of do.

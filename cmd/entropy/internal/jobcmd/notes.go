@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/differs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -125,7 +126,7 @@ func (b *notebook) missingInputs(ctx context.Context, j *entropy.Job) (notes []s
 		return nil
 	}
 	for _, d := range j.Spec.After {
-		if d.Into == "" || d.On != entropy.OnEnd {
+		if d.Into == "" || d.On != jobs.OnEnd {
 			continue
 		}
 		up, known := b.sources[d.Job]

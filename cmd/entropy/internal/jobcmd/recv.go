@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 )
@@ -25,7 +26,7 @@ A mailbox holds 10,000 messages. --done makes room: it gives up messages for goo
 receives nothing. See docs/reference/actors.md.`
 
 func recvCommand(a *cli.App) *cobra.Command {
-	var q entropy.MailQuery
+	var q jobs.MailQuery
 	var after, done uint64
 	var ends bool
 	var timeout time.Duration
@@ -62,9 +63,9 @@ func recvCommand(a *cli.App) *cobra.Command {
 }
 
 // finishMail marks the messages up to and including the given number as done, and advances the read position past them.
-func finishMail(ctx context.Context, a *cli.App, s entropy.ActorService, self entropy.JobID, through uint64) error {
+func finishMail(ctx context.Context, a *cli.App, s jobs.ActorService, self entropy.JobID, through uint64) error {
 	err := submit.ChangeCounter(a, receivedCounter, func(last *uint64) (uint64, error) {
-		if err := s.DoneWithMail(ctx, self, entropy.MailDone{Through: through}); err != nil {
+		if err := s.DoneWithMail(ctx, self, jobs.MailDone{Through: through}); err != nil {
 			return 0, err
 		}
 		if last == nil { // without a position, recv already skips the done messages
@@ -83,7 +84,7 @@ var errUnchanged = errors.New("the counter stays as it is")
 // receiveNext waits for the next message, prints it, and advances the attempt's read position. It does not hold the
 // position's lock while it waits, because "entropy reply" needs that lock too. Another command may therefore move the
 // position meanwhile, in which case receiveNext starts over.
-func receiveNext(ctx context.Context, a *cli.App, s entropy.ActorService, q entropy.MailQuery, timeout time.Duration) error {
+func receiveNext(ctx context.Context, a *cli.App, s jobs.ActorService, q jobs.MailQuery, timeout time.Duration) error {
 	chosen, end := q.After != nil, time.Now().Add(timeout)
 	var confirmed bool // the control plane has recorded the timeout
 	try := func(ctx context.Context, wait time.Duration) (bool, error) {
@@ -118,7 +119,7 @@ func receiveNext(ctx context.Context, a *cli.App, s entropy.ActorService, q entr
 }
 
 // readPositions copies the attempt's read positions into q. If the "chosen" argument is set, it keeps the user's q.After.
-func readPositions(a *cli.App, q *entropy.MailQuery, chosen bool) (err error) {
+func readPositions(a *cli.App, q *jobs.MailQuery, chosen bool) (err error) {
 	if !chosen {
 		q.After, err = position(a, receivedCounter)
 	}
@@ -129,7 +130,7 @@ func readPositions(a *cli.App, q *entropy.MailQuery, chosen bool) (err error) {
 }
 
 // endOfWait returns the error with which to stop waiting after an empty page of mail, or nil to keep waiting.
-func endOfWait(q *entropy.MailQuery, page *entropy.MailPage) error {
+func endOfWait(q *jobs.MailQuery, page *jobs.MailPage) error {
 	switch {
 	case page.TimedOut:
 		return errPollTimeout
@@ -141,7 +142,7 @@ func endOfWait(q *entropy.MailQuery, page *entropy.MailPage) error {
 
 // takeMail prints m and advances the read position to it. If another command has moved the position since q was sent,
 // it prints nothing and returns errUnchanged. That check is skipped for a position that the user chose with --after.
-func takeMail(ctx context.Context, a *cli.App, s entropy.ActorService, q *entropy.MailQuery, m *entropy.Mail, chosen bool) error {
+func takeMail(ctx context.Context, a *cli.App, s jobs.ActorService, q *jobs.MailQuery, m *jobs.Mail, chosen bool) error {
 	counter, from, to, body := receivedCounter, q.After, m.Number, m.Body
 	if m.Ended != "" {
 		counter, from, to, body, chosen = endsCounter, q.Ends, m.Seq, fmt.Appendf(nil, `{"ended":%q,"job":%q}`, m.Ended, m.From), false
@@ -153,7 +154,7 @@ func takeMail(ctx context.Context, a *cli.App, s entropy.ActorService, q *entrop
 		return to, a.One(m, func() error { return printBody(a, body) })
 	})
 	if err == nil && m.Ended == "" { // acknowledge the message; if this fails, it may be reported as unread
-		_, _ = s.Receive(ctx, entropy.MailQuery{JobID: q.JobID, After: &to, Confirm: true})
+		_, _ = s.Receive(ctx, jobs.MailQuery{JobID: q.JobID, After: &to, Confirm: true})
 	}
 	return err
 }

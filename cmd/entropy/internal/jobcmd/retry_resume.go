@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
@@ -33,7 +34,7 @@ func awaitCheckpoint(ctx context.Context, a *cli.App, service cli.Client, id ent
 	}
 	worker := j.Attempts[i].WorkerID
 	workers, err := service.Workers(ctx)
-	switch away := func(w entropy.WorkerInfo) bool { return w.ID == worker && w.State != entropy.WorkerAlive }; {
+	switch away := func(w entropy.WorkerInfo) bool { return w.ID == worker && w.State != jobs.WorkerAlive }; {
 	case err != nil || !slices.ContainsFunc(workers, away):
 	case len(j.Checkpoints) == 0:
 		return entropy.Errorf(entropy.CodeConflict, "cannot resume job %s: no checkpoint has arrived, and worker %s, which may have one, is not connected",

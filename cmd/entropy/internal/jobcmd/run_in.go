@@ -59,7 +59,7 @@ func runIn(ctx context.Context, a *cli.App, job string, tty bool, command []stri
 	if j, err = unfinishedRetry(ctx, a, service, j); err != nil {
 		return err
 	}
-	conn, err := service.OpenTunnel(ctx, entropy.TunnelRequest{JobID: j.ID, Exec: x})
+	conn, err := service.OpenTunnel(ctx, jobsapi.TunnelRequest{JobID: j.ID, Exec: x})
 	if entropy.ErrorCode(err) == entropy.CodeNotFound { // the job exists, so the route does not
 		return entropy.Errorf(entropy.CodeInvalid, "this control plane does not support --in").WithHint("upgrade it to 0.5.0 or later")
 	} else if err != nil {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/host/terminal"
@@ -119,7 +120,7 @@ func (r *runner) serve(ctx context.Context, peer *tunnel.Peer, last int) error {
 		if n := peer.Attempt(); n > 0 {
 			after = n - 1 // reconnect to the same attempt
 		}
-		conn, err := r.service.OpenTunnel(ctx, entropy.TunnelRequest{JobID: r.id, After: after, Wait: waitRound})
+		conn, err := r.service.OpenTunnel(ctx, jobs.TunnelRequest{JobID: r.id, After: after, Wait: waitRound})
 		if entropy.ErrorCode(err) == entropy.CodeConflict {
 			if ended, err := r.ended(ctx, p); err != nil || ended {
 				return errors.Join(err, errNoStreams)

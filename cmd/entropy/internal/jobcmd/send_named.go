@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	apijobs "github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -15,13 +16,13 @@ import (
 const firstAskWait = 2 * time.Second
 
 // sendNamed is sendMail for a named actor. It stores the message before it waits, so that a timeout leaves no doubt.
-func sendNamed(ctx context.Context, a *cli.App, service cli.Client, to apijobs.ActorName, out entropy.Outgoing, timeout time.Duration) error {
+func sendNamed(ctx context.Context, a *cli.App, client cli.Client, to apijobs.ActorName, out apijobs.Outgoing, timeout time.Duration) error {
 	if out.Delay > 0 {
 		return cli.Usagef("--delay does not work for a named actor; its turns can set timers")
 	}
 	m := apijobs.NamedMessage{To: to, Body: out.Body, Key: out.Key}
 	m.Wait = entropy.Duration(min(timeout, time.Millisecond)) // any wait marks the message as an ask
-	sent, err := cli.Patiently(ctx, a, func() (apijobs.NamedReceipt, error) { return service.SendNamed(ctx, m) })
+	sent, err := cli.Patiently(ctx, a, func() (apijobs.NamedReceipt, error) { return client.SendNamed(ctx, m) })
 	if err != nil {
 		return sendError(err, m.Key)
 	}
@@ -31,11 +32,11 @@ func sendNamed(ctx context.Context, a *cli.App, service cli.Client, to apijobs.A
 	var answer apijobs.NamedReceipt
 	step, noted := firstAskWait, false
 	err = poll(ctx, a, timeout, func(ctx context.Context, wait time.Duration) (_ bool, err error) {
-		m.Wait, step = entropy.Duration(max(min(wait, step), 0)), min(2*step, entropy.MaxWait)
-		answer, err = service.SendNamed(ctx, m)
+		m.Wait, step = entropy.Duration(max(min(wait, step), 0)), min(2*step, service.MaxWait)
+		answer, err = client.SendNamed(ctx, m)
 		done := answer.Reply != nil || answer.Rejected != ""
 		if err == nil && !done && !noted {
-			noted = noteLastError(ctx, a, service, to, sent.JobID)
+			noted = noteLastError(ctx, a, client, to, sent.JobID)
 		}
 		return done, err
 	})
@@ -52,8 +53,8 @@ func sendNamed(ctx context.Context, a *cli.App, service cli.Client, to apijobs.A
 }
 
 // noteLastError prints the last error of an actor that is failing, and reports whether it did.
-func noteLastError(ctx context.Context, a *cli.App, service cli.Client, name apijobs.ActorName, id entropy.JobID) bool {
-	inspector, ok := service.(apijobs.ActorInspector)
+func noteLastError(ctx context.Context, a *cli.App, client cli.Client, name apijobs.ActorName, id entropy.JobID) bool {
+	inspector, ok := client.(apijobs.ActorInspector)
 	if !ok {
 		return false
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -81,7 +82,7 @@ func saveState(ctx context.Context, a *cli.App, arg string, sleep bool) error {
 	if err := cmp.Or(invalid, lost, err); err != nil {
 		return err
 	}
-	if err := service.SaveState(ctx, self, entropy.ActorState{Value: body, Through: value(through), Ends: ends, Sleep: sleep}); err != nil || !sleep {
+	if err := service.SaveState(ctx, self, jobs.ActorState{Value: body, Through: value(through), Ends: ends, Sleep: sleep}); err != nil || !sleep {
 		return err
 	}
 	return snooze(a, 0)

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/sweep"
@@ -70,7 +71,7 @@ func printTable(ctx context.Context, a *cli.App, f jobsFlags, t tableFlags) erro
 	}
 	q, whole := service.TableQuery{Sort: t.sort, Limit: f.filter.Limit}, !f.given.Changed("limit")
 	if whole {
-		q.Limit = entropy.MaxArray
+		q.Limit = jobs.MaxArray
 	}
 	table, err := readTable(ctx, client, id, q, whole)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/connect"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
@@ -89,7 +90,7 @@ func WaitFor(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.
 	defer bar.clear()
 	w.bar, w.estimateDue = bar, !o.NoEstimate
 	open := ids
-	if len(ids) > 1 && connect.IsJobToken(a.Env(entropy.EnvToken)) {
+	if len(ids) > 1 && connect.IsJobToken(a.Env(jobs.EnvToken)) {
 		if open, err = w.inOrder(ctx, ids); err != nil {
 			return err
 		}

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
@@ -40,7 +42,7 @@ func ReadCSV(r io.Reader, notef func(format string, args ...any)) ([]entropy.Par
 	if err != nil {
 		return nil, err
 	}
-	text, err := textfile.ReadAll(in, entropy.MaxRequest/2)
+	text, err := textfile.ReadAll(in, service.MaxRequest/2)
 	if err != nil {
 		return nil, err
 	}
@@ -147,7 +149,7 @@ func readRows(text string) (rows []row, err error) {
 		comma, text = rune(m[1][0]), text[len(m[0])-1:] // the line feed stays, for the line numbers
 	}
 	in, lines := newReader(text, comma), strings.Split(text, "\n")
-	for len(rows) <= entropy.MaxArray+1 {
+	for len(rows) <= jobs.MaxArray+1 {
 		cells, err := in.Read()
 		if errors.Is(err, io.EOF) {
 			return rows, nil

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
@@ -23,7 +24,7 @@ func invalid(format string, args ...any) *entropy.Error {
 }
 
 func tooMany(what string) error {
-	return entropy.Errorf(entropy.CodeTooLarge, "more than %d %s, the limit for one array", entropy.MaxArray, what).
+	return entropy.Errorf(entropy.CodeTooLarge, "more than %d %s, the limit for one array", jobs.MaxArray, what).
 		WithHint("use fewer values, or submit several arrays")
 }
 
@@ -60,7 +61,7 @@ func appendRange(values []string, from, to, by string) ([]string, error) {
 	if last < first || step == 0 {
 		return nil, invalid("the range %s..%s must ascend, with a step of at least 1", from, to)
 	}
-	if (last-first)/step >= int64(entropy.MaxArray-len(values)) {
+	if (last-first)/step >= int64(jobs.MaxArray-len(values)) {
 		return nil, tooMany("values")
 	}
 	width := 0
@@ -81,7 +82,7 @@ func Array(table, grid []entropy.Param) (*entropy.ArraySpec, error) {
 	}
 	run := array.Len() // consecutive members that share a value
 	total := run * len(table[0].Values)
-	if total > entropy.MaxArray {
+	if total > jobs.MaxArray {
 		return nil, tooMany("combinations of rows and values")
 	}
 	array = &entropy.ArraySpec{Params: slices.Concat(table, grid), Zip: true}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/params"
 )
 
@@ -91,7 +92,7 @@ func TestRowsTimesGrid(t *testing.T) {
 	if err != nil || array.Len() != 8 || fmt.Sprint(array.Params) != want {
 		t.Errorf("got %v, %v", array, err)
 	}
-	_, err = params.Array([]entropy.Param{two("a")}, []entropy.Param{{Name: "b", Values: make([]string, entropy.MaxArray)}})
+	_, err = params.Array([]entropy.Param{two("a")}, []entropy.Param{{Name: "b", Values: make([]string, jobs.MaxArray)}})
 	if entropy.ErrorCode(err) != entropy.CodeTooLarge {
 		t.Errorf("twice the limit: %v", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
@@ -151,7 +152,7 @@ func guess(l *lines, name string) (string, error) {
 
 // broken returns an invalid record. Bytes that are not valid UTF-8 are escaped, as in \xFC.
 func broken(line int, text []byte, format string, args ...any) Record {
-	text = text[:min(len(text), entropy.MaxObservation/8)]
+	text = text[:min(len(text), analysis.MaxObservation/8)]
 	if !utf8.Valid(text) {
 		var plain []byte
 		for len(text) > 0 {

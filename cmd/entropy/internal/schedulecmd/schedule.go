@@ -14,6 +14,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
@@ -45,12 +47,12 @@ ENTROPY_SCHEDULED_AT, its scheduled time.`
 
 // Command returns the "schedule" command.
 func Command(a *cli.App) *cobra.Command {
-	remove := scheduleModeCommand(a, "delete NAME", "Delete a schedule, keeping its jobs", entropy.ScheduleDelete)
+	remove := scheduleModeCommand(a, "delete NAME", "Delete a schedule, keeping its jobs", schedules.ScheduleDelete)
 	remove.Aliases = []string{"rm"}
 	return a.Group(&cobra.Command{Use: "schedule", Short: "Run a job on a cron schedule", Long: scheduleLong},
 		scheduleCreateCommand(a), updateCommand(a), scheduleListCommand(a), scheduleShowCommand(a), scheduleNextCommand(a), scheduleFireCommand(a),
-		scheduleModeCommand(a, "pause NAME", "Pause a schedule; missed runs are not caught up", entropy.SchedulePause),
-		scheduleModeCommand(a, "resume NAME", "Resume a paused schedule", entropy.ScheduleResume),
+		scheduleModeCommand(a, "pause NAME", "Pause a schedule; missed runs are not caught up", schedules.SchedulePause),
+		scheduleModeCommand(a, "resume NAME", "Resume a paused schedule", schedules.ScheduleResume),
 		remove)
 }
 
@@ -64,15 +66,15 @@ type Flags struct {
 func (f *Flags) Register(s *pflag.FlagSet) {
 	s.StringVar(&f.Cron, "cron", "", "`CRON` expression that sets when it fires (required)")
 	s.StringVar(&f.zone, "zone", "UTC", "time `ZONE` of the cron expression, such as Europe/Berlin")
-	s.StringVar(&f.catchUp, "catch-up", string(entropy.CatchUpNone), "`POLICY` for missed runs: none, last or all")
+	s.StringVar(&f.catchUp, "catch-up", string(schedules.CatchUpNone), "`POLICY` for missed runs: none, last or all")
 	s.IntVar(&f.catchUpMax, "catch-up-max", 0, "with --catch-up all, run only the latest `N` missed runs (default 10)")
-	s.StringVar(&f.overlap, "overlap", string(entropy.OverlapAllow), "`POLICY` if an earlier run has not finished: allow or skip")
+	s.StringVar(&f.overlap, "overlap", string(schedules.OverlapAllow), "`POLICY` if an earlier run has not finished: allow or skip")
 }
 
 // Spec returns a schedule specification with the given name and the timing from the flags.
 func (f *Flags) Spec(name string) entropy.ScheduleSpec {
 	return entropy.ScheduleSpec{Name: name, Cron: f.Cron, Zone: f.zone,
-		CatchUp: entropy.CatchUp(f.catchUp), CatchUpMax: f.catchUpMax, Overlap: entropy.Overlap(f.overlap)}
+		CatchUp: schedules.CatchUp(f.catchUp), CatchUpMax: f.catchUpMax, Overlap: schedules.Overlap(f.overlap)}
 }
 
 func scheduleCreateCommand(a *cli.App) *cobra.Command {
@@ -138,7 +140,7 @@ func inZone(info *entropy.ScheduleInfo, at time.Time) string {
 	return at.In(t.Zone()).Format("Mon 2006-01-02 15:04 MST") + " = " + at.UTC().Format(time.RFC3339)
 }
 
-func scheduleState(s *entropy.Schedule) string {
+func scheduleState(s *schedules.Schedule) string {
 	if s.Paused {
 		return "paused" + human.InBrackets(s.Reason)
 	}
@@ -177,7 +179,7 @@ func lastEndOf(s *entropy.ScheduleInfo) string {
 	return scheduledEnd(&s.Recent[0])
 }
 
-func scheduledEnd(j *entropy.ScheduledJob) string {
+func scheduledEnd(j *schedules.ScheduledJob) string {
 	if !j.State.Terminal() {
 		return string(j.State)
 	}
@@ -201,7 +203,7 @@ func scheduleShowCommand(a *cli.App) *cobra.Command {
 
 // schedule fetches a schedule and its next firing times.
 func schedule(ctx context.Context, a *cli.App, name string, next int) (entropy.ScheduleInfo, error) {
-	if err := entropy.ValidateScheduleName(name); err != nil {
+	if err := schedules.ValidateScheduleName(name); err != nil {
 		return entropy.ScheduleInfo{}, err
 	}
 	service, err := a.Connect()
@@ -219,7 +221,7 @@ func scheduleTable(s *entropy.ScheduleInfo) *cli.Table {
 	t.Row("State", scheduleState(&s.Schedule))
 	t.Row("Cron", s.Cron+" in "+zoneOf(s))
 	catchUp := string(s.CatchUp)
-	if s.CatchUp == entropy.CatchUpAll && s.CatchUpMax > 0 {
+	if s.CatchUp == schedules.CatchUpAll && s.CatchUpMax > 0 {
 		catchUp += ", at most " + strconv.Itoa(s.CatchUpMax)
 	}
 	t.Row("Catch up", cli.Dash(catchUp))
@@ -265,7 +267,7 @@ func scheduleTable(s *entropy.ScheduleInfo) *cli.Table {
 func actionWords(envelope json.RawMessage) string {
 	var e struct {
 		EntityID string             `json:"entity_id"`
-		Attrs    entropy.ActionSpec `json:"attrs"`
+		Attrs    actions.ActionSpec `json:"attrs"`
 	}
 	_ = json.Unmarshal(envelope, &e) // validated when the schedule was created
 	words := "action " + e.Attrs.Command
@@ -287,8 +289,8 @@ func scheduleNextCommand(a *cli.App) *cobra.Command {
 		Example: "  entropy schedule next nightly -n 10"}
 	c.Flags().IntVarP(&n, "number", "n", 5, "show the next `N` times, up to 1000")
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		if n < 1 || n > entropy.MaxUpcoming {
-			return cli.Usagef("--number must be between 1 and %d, not %d", entropy.MaxUpcoming, n)
+		if n < 1 || n > schedules.MaxUpcoming {
+			return cli.Usagef("--number must be between 1 and %d, not %d", schedules.MaxUpcoming, n)
 		}
 		info, err := schedule(ctx, a, args[0], n)
 		if err != nil {
@@ -320,7 +322,7 @@ func scheduleModeCommand(a *cli.App, use, short string, mode entropy.ScheduleMod
 	c := &cobra.Command{Use: use, Short: short, Args: cli.Argument(1, 1, "a schedule name")}
 	c.Flags().StringVar(&reason, "reason", "", "`TEXT` to record as the reason in the event log")
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		if err := entropy.ValidateScheduleName(args[0]); err != nil {
+		if err := schedules.ValidateScheduleName(args[0]); err != nil {
 			return err
 		}
 		service, err := a.Connect()
@@ -346,7 +348,7 @@ func scheduleFireCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "fire NAME", Short: "Run a schedule's job now and print its ID", Args: cli.Argument(1, 1, "a schedule name")}
 	c.Flags().StringVar(&reason, "reason", "", "`TEXT` to record as the reason in the event log")
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		if err := entropy.ValidateScheduleName(args[0]); err != nil {
+		if err := schedules.ValidateScheduleName(args[0]); err != nil {
 			return err
 		}
 		service, err := a.Connect()

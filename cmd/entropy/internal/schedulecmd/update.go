@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 )
@@ -47,7 +48,8 @@ func updateCommand(a *cli.App) *cobra.Command {
 				return cli.Usagef("--%s cannot be %q", name, f.DefValue)
 			}
 		}
-		change := entropy.ScheduleSpec{Name: args[0], Cron: cron, Zone: zone, CatchUp: entropy.CatchUp(catchUp), CatchUpMax: most, Overlap: entropy.Overlap(overlap)}
+		change := entropy.ScheduleSpec{Name: args[0], Cron: cron, Zone: zone,
+			CatchUp: schedules.CatchUp(catchUp), CatchUpMax: most, Overlap: schedules.Overlap(overlap)}
 		if job.Changed() || len(args) > 1 {
 			if err := changeJob(ctx, a, job, &change, args[1:]); err != nil {
 				return err
@@ -78,7 +80,7 @@ func changeJob(ctx context.Context, a *cli.App, job *submit.Template, change *en
 }
 
 func update(ctx context.Context, a *cli.App, change entropy.ScheduleSpec, op entropy.Operation) error {
-	if err := entropy.ValidateScheduleName(change.Name); err != nil {
+	if err := schedules.ValidateScheduleName(change.Name); err != nil {
 		return err
 	}
 	service, err := a.Connect()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
 )
@@ -29,7 +30,7 @@ func (f *analyzerFlags) register(s *pflag.FlagSet) {
 func (f *analyzerFlags) config() (fabric.AnalyzerConfig, error) {
 	c := fabric.AnalyzerConfig{Off: f.off, Zone: f.zone, Predict: live.Predict(f.predict)}
 	if f.memory != "" {
-		n, err := entropy.ParseAmount(f.memory)
+		n, err := jobs.ParseAmount(f.memory)
 		if err != nil {
 			return c, cli.Usagef("--analyzer-memory: %v", entropy.AsError(err).Message).WithHint("write a number of bytes such as 256Mi or 1Gi")
 		}

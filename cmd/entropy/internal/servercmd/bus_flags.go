@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/files/smallfile"
 )
@@ -48,7 +49,7 @@ func (f *busFlags) read() error {
 	if f.maxBytes == "" {
 		return nil
 	}
-	n, err := entropy.ParseAmount(f.maxBytes)
+	n, err := jobs.ParseAmount(f.maxBytes)
 	if f.MaxStore = int64(n / 1000); err != nil || f.MaxStore <= 0 {
 		return entropy.Errorf(entropy.CodeInvalid, "invalid --nats-max-bytes size %q", f.maxBytes).WithHint("write a number of bytes such as 512Mi or 8Gi")
 	}

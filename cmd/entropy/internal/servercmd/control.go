@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
@@ -123,7 +124,7 @@ func (f *controlFlags) config(a *cli.App) (fabric.ControlConfig, error) {
 		e := entropy.AsError(err)
 		return none, cli.Usagef("%s", e.Message).WithHint("%s", e.Hint)
 	}
-	if err := entropy.ValidateID("--witness", cmp.Or(f.witness, "none")); err != nil {
+	if err := core.ValidateID("--witness", cmp.Or(f.witness, "none")); err != nil {
 		return none, cli.Usagef("%s", entropy.AsError(err).Message)
 	}
 	analyzer, err := f.analyzer.config()

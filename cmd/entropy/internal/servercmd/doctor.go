@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
 	"github.com/entropy-fabric/entropy/internal/connect"
@@ -225,7 +227,7 @@ func examineWorkers(workers []entropy.WorkerInfo) finding {
 	case n["ready"] == 0:
 		return finding{"workers", levelWarn, "no worker is accepting jobs (" + text + ")",
 			"start one with entropy worker, or look for unfit, drained and quarantined workers with entropy worker ls"}
-	case n[string(entropy.WorkerLost)] > 0:
+	case n[string(jobs.WorkerLost)] > 0:
 		return finding{"workers", levelWarn, text, "list the lost workers with entropy worker ls, and check the network with entropy net check"}
 	}
 	return finding{"workers", levelOK, text, ""}
@@ -305,7 +307,7 @@ func warnings(checks []fleetcmd.Check) (out []finding) {
 }
 
 // examineFailover reports whether a standby could take over now.
-func examineFailover(f *entropy.FailoverStatus) finding {
+func examineFailover(f *core.FailoverStatus) finding {
 	if f.Ready && f.Warning != "" {
 		return finding{"its failover", levelWarn, cli.FailoverText(f), cli.Printable(f.Warning)}
 	}

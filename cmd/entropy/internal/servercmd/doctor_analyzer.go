@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -18,7 +19,7 @@ func examineAnalyzer(ctx context.Context, service cli.Client) (out []finding) {
 		return nil
 	case err != nil:
 		return []finding{failure(subject, err)}
-	case st.State == entropy.EntropyRebuilding:
+	case st.State == analysis.EntropyRebuilding:
 		out = append(out, finding{subject, levelOK, fmt.Sprintf("replaying the ledger: row %d of %d", st.Row, st.LastRow), ""})
 	default:
 		out = append(out, finding{subject, levelOK, fmt.Sprintf("%d events in %d series, %d open anomalies", st.Health.Events, st.Health.Series, st.Health.Open), ""})

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -25,13 +26,13 @@ func (f *analyzerStatus) Entropy(context.Context, bool) (entropy.EntropyStatus, 
 func TestDoctorOfTheAnalyzer(t *testing.T) {
 	for want, change := range map[string]func(*entropy.EntropyStatus){
 		"84 series":                 func(*entropy.EntropyStatus) {},
-		"replaying the ledger":      func(s *entropy.EntropyStatus) { s.State, s.LastRow = entropy.EntropyRebuilding, 9 },
+		"replaying the ledger":      func(s *entropy.EntropyStatus) { s.State, s.LastRow = analysis.EntropyRebuilding, 9 },
 		"cannot store its findings": func(s *entropy.EntropyStatus) { s.Problem = "there is no room" },
 		"3 series were evicted":     func(s *entropy.EntropyStatus) { s.Health.Evicted = 3 },
 		"cases: 7 were evicted":     func(s *entropy.EntropyStatus) { s.Health.CasesCut = 7 },
-		"depot has been silent":     func(s *entropy.EntropyStatus) { s.Sources = []entropy.EntropySource{{System: "depot", Silent: true}} },
+		"depot has been silent":     func(s *entropy.EntropyStatus) { s.Sources = []analysis.EntropySource{{System: "depot", Silent: true}} },
 	} {
-		f := &analyzerStatus{status: entropy.EntropyStatus{State: entropy.EntropyLive, Health: entropy.EntropyHealth{Events: 62033, Series: 84}}}
+		f := &analyzerStatus{status: entropy.EntropyStatus{State: entropy.EntropyLive, Health: analysis.EntropyHealth{Events: 62033, Series: 84}}}
 		change(&f.status)
 		var all []string
 		for _, x := range examineAnalyzer(t.Context(), f) {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/service"
 )
 
 func TestDoctorWarnsWithoutARecentCopy(t *testing.T) {
@@ -15,9 +17,9 @@ func TestDoctorWarnsWithoutARecentCopy(t *testing.T) {
 		level  string
 	}{
 		"nothing":   {entropy.Status{}, levelWarn},
-		"a standby": {entropy.Status{Failover: new(entropy.FailoverStatus)}, levelOK},
-		"a week":    {entropy.Status{Backup: &entropy.BackupStatus{VerifiedAt: new(now.AddDate(0, 0, -7))}}, levelOK},
-		"400 days":  {entropy.Status{Backup: &entropy.BackupStatus{VerifiedAt: new(now.AddDate(0, 0, -400))}}, levelWarn},
+		"a standby": {entropy.Status{Failover: new(core.FailoverStatus)}, levelOK},
+		"a week":    {entropy.Status{Backup: &service.BackupStatus{VerifiedAt: new(now.AddDate(0, 0, -7))}}, levelOK},
+		"400 days":  {entropy.Status{Backup: &service.BackupStatus{VerifiedAt: new(now.AddDate(0, 0, -400))}}, levelWarn},
 	} {
 		if f := examineBackup(&c.status, now); f.Level != c.level || f.Level == levelWarn && !strings.Contains(f.Advice, "entropy backup --to") {
 			t.Errorf("%s: %+v", name, f)

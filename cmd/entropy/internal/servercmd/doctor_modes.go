@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 )
@@ -14,7 +15,7 @@ import (
 func examineModes(workers []entropy.WorkerInfo) []finding {
 	names := map[string][]string{}
 	for i := range workers {
-		if w := &workers[i]; w.State != entropy.WorkerLeft && w.Labels[uidrange.ModeLabel] != "" {
+		if w := &workers[i]; w.State != jobs.WorkerLeft && w.Labels[uidrange.ModeLabel] != "" {
 			names[w.Labels[uidrange.ModeLabel]] = append(names[w.Labels[uidrange.ModeLabel]], string(w.ID))
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // examinePower reports workers that have stopped taking jobs on their own, for example after a power loss. It also
@@ -11,7 +12,7 @@ import (
 func examinePower(workers []entropy.WorkerInfo) (out []finding) {
 	for i := range workers {
 		w := &workers[i]
-		if w.State != entropy.WorkerAlive {
+		if w.State != jobs.WorkerAlive {
 			continue
 		}
 		if w.Evacuating != "" {

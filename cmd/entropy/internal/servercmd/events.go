@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -54,7 +55,7 @@ func eventsCommand(a *cli.App) *cobra.Command {
 func (f eventsFlags) filter() (entropy.EventFilter, error) {
 	filter := entropy.EventFilter{Entity: f.entity, Type: f.kind, Latest: f.follow && f.after == ""}
 	if f.after != "" {
-		p, err := entropy.ParsePosition(f.after)
+		p, err := core.ParsePosition(f.after)
 		if err != nil {
 			return filter, err
 		}

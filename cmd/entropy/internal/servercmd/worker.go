@@ -20,6 +20,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
@@ -98,7 +100,7 @@ func (f *workerFlags) register(s *pflag.FlagSet) {
 // config validates the flags and converts them to a worker configuration.
 func (f *workerFlags) config(version string, logger *slog.Logger) (fabric.WorkerConfig, error) {
 	var none fabric.WorkerConfig
-	if err := entropy.ValidateID("worker name", f.name); f.name != "" && err != nil {
+	if err := core.ValidateID("worker name", f.name); f.name != "" && err != nil {
 		return none, entropy.AsError(err).WithHint("set the worker's name with --name, as in --name lab-3")
 	}
 	if f.slots < 1 || f.slots > maxSlots {
@@ -159,8 +161,8 @@ func diskSize(flag, value string) (int64, error) {
 
 // checkLabels refuses labels that no job could ever require.
 func checkLabels(labels map[string]string) error {
-	if len(labels) > entropy.MaxLabels {
-		return cli.Usagef("too many --label values: %d (the limit is %d)", len(labels), entropy.MaxLabels)
+	if len(labels) > jobs.MaxLabels {
+		return cli.Usagef("too many --label values: %d (the limit is %d)", len(labels), jobs.MaxLabels)
 	}
 	for k, v := range labels {
 		if len(k) > 128 || len(v) > 256 || !utf8.ValidString(k) || !utf8.ValidString(v) || strings.IndexByte(k+v, 0) >= 0 {

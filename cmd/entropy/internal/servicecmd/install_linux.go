@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
@@ -160,7 +162,7 @@ func (m *machine) adminClient(s service) (*entropy.Client, error) {
 }
 
 func joinToken(ctx context.Context, admin *entropy.Client) (string, error) {
-	t, err := admin.CreateToken(ctx, entropy.TokenSpec{Role: entropy.RoleJoin, Uses: 1, TTL: entropy.Duration(joinTTL), Note: "entropy service install"})
+	t, err := admin.CreateToken(ctx, auth.TokenSpec{Role: core.RoleJoin, Uses: 1, TTL: entropy.Duration(joinTTL), Note: "entropy service install"})
 	return t.Token, err
 }
 

@@ -25,7 +25,7 @@ func join(ctx context.Context, a *cli.App, server, name, witness string, logins 
 	if u, err := url.Parse(server); err != nil || u.Host == "" {
 		return cli.Usagef("SERVER must be a URL, as in https://lab-1:7600").WithHint("paste the line that entropy service install printed")
 	}
-	if err := cmp.Or(entropy.ValidateID("worker name", cmp.Or(name, "default")), entropy.ValidateID("--witness", cmp.Or(witness, "none"))); err != nil {
+	if err := cmp.Or(core.ValidateID("worker name", cmp.Or(name, "default")), core.ValidateID("--witness", cmp.Or(witness, "none"))); err != nil {
 		return err
 	}
 	m, err := newMachine(a)
@@ -95,7 +95,7 @@ func readToken(a *cli.App) (token string, err error) {
 			token, err = connect.CheckToken("standard input", string(text))
 		}
 	}
-	if c, invalid := identity.Parse(token); invalid == nil && c.Role != entropy.RoleJoin && c.Role != core.RoleStandby {
+	if c, invalid := identity.Parse(token); invalid == nil && c.Role != core.RoleJoin && c.Role != core.RoleStandby {
 		return "", cli.Usagef("the token has the role %s, but a worker needs a join token, and a standby a standby token", c.Role).WithHint(newLineAdvice)
 	}
 	return token, err
@@ -153,7 +153,7 @@ func (m *machine) checkServer(ctx context.Context, worker service, server, token
 	if err != nil {
 		return err
 	}
-	_, err = client.Session(ctx)
+	err = client.Probe(ctx)
 	message := ""
 	if err != nil {
 		message, _ = cli.Describe(err)

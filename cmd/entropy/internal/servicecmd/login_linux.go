@@ -6,6 +6,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/connect"
@@ -56,16 +58,16 @@ func loginToken(ctx context.Context, admin *entropy.Client, saved, name string) 
 		return "", err
 	}
 	if old, err := identity.Parse(saved); err == nil {
-		if slices.ContainsFunc(tokens, func(t entropy.TokenInfo) bool { return t.ID == old.ID && t.State == entropy.TokenActive }) {
+		if slices.ContainsFunc(tokens, func(t auth.TokenInfo) bool { return t.ID == old.ID && t.State == auth.TokenActive }) {
 			return saved, nil
 		}
 		if old.Cluster != status.ClusterID {
 			return "", nil
 		}
 	}
-	created, err := admin.CreateToken(ctx, entropy.TokenSpec{Role: entropy.RolePerson, Level: entropy.RoleAdmin, Name: name})
+	created, err := admin.CreateToken(ctx, auth.TokenSpec{Role: core.RolePerson, Level: core.RoleAdmin, Name: name})
 	if code := entropy.ErrorCode(err); code == entropy.CodeConflict || code == entropy.CodeInvalid { // the user name is taken or invalid
-		created, err = admin.CreateToken(ctx, entropy.TokenSpec{Role: entropy.RoleAdmin, Note: "login of " + name})
+		created, err = admin.CreateToken(ctx, auth.TokenSpec{Role: core.RoleAdmin, Note: "login of " + name})
 	}
 	return created.Token, err
 }

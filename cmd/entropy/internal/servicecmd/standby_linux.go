@@ -148,7 +148,7 @@ func (m *machine) configureStandby(server, witness string) (service, error) {
 
 // awaitFailover waits until the serving control plane reports that a failover would work.
 func (m *machine) awaitFailover(ctx context.Context, s service) error {
-	var ready *entropy.FailoverStatus
+	var ready *core.FailoverStatus
 	if err := m.awaitStandby(ctx, s, func(ctx context.Context) (err error) { ready, err = m.readyFailover(ctx, s); return err }); err != nil {
 		return err
 	}
@@ -200,7 +200,7 @@ func checkWitness(ctx context.Context, admin *entropy.Client, name string) error
 }
 
 // readyFailover returns the pair's status, or an error that says why a failover would not work.
-func (m *machine) readyFailover(ctx context.Context, s service) (*entropy.FailoverStatus, error) {
+func (m *machine) readyFailover(ctx context.Context, s service) (*core.FailoverStatus, error) {
 	if !s.has(connect.AdminTokenFile) {
 		return nil, errors.New("the first copy is not complete, or has no admin.token with which to check it")
 	}

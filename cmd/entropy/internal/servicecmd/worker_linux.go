@@ -17,10 +17,13 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/connect"
+	"github.com/entropy-fabric/entropy/internal/workerclient"
 )
 
 // startWorker restarts the worker, and waits until the control plane at server has run a job on it.
@@ -76,7 +79,7 @@ func (m *machine) repeatJoin(ctx context.Context, s service, server, token strin
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	host, _ := os.Hostname() // for messages only
-	_, err = client.Join(ctx, entropy.JoinRequest{Hostname: host})
+	_, err = client.Join(ctx, auth.JoinRequest{Hostname: host})
 	return err
 }
 
@@ -116,8 +119,6 @@ func (m *machine) runTestJob(ctx context.Context, s service, server string) (job
 		}
 		defer client.CloseIdle()
 		switch job, err = client.CheckWorker(ctx, host); {
-		case entropy.ErrorCode(err) == entropy.CodeNotFound:
-			job.Summary = "the control plane is older than 0.4.0; check the worker with entropy workers"
 		case err != nil:
 			return err
 		case job.State != entropy.Succeeded && s.command.Flag("allow") != "":
@@ -131,11 +132,11 @@ func (m *machine) runTestJob(ctx context.Context, s service, server string) (job
 }
 
 // workerHost returns the same host identity that this machine's running worker sends when it registers.
-func (m *machine) workerHost(s service) (host entropy.WorkerHost, err error) {
+func (m *machine) workerHost(s service) (host jobs.WorkerHost, err error) {
 	host.Hostname, _ = os.Hostname() // for messages only
 	var lock syscall.Stat_t
 	if syscall.Stat(filepath.Join(s.data, "worker-state", "agent.lock"), &lock) == nil {
-		host.Origin = entropy.WorkerOrigin{Device: fmt.Sprint(lock.Dev), Inode: fmt.Sprint(lock.Ino)}
+		host.Origin = jobs.WorkerOrigin{Device: fmt.Sprint(lock.Dev), Inode: fmt.Sprint(lock.Ino)}
 	}
 	running, err := m.Unit(s.Name)
 	if err != nil {
@@ -151,14 +152,14 @@ func (m *machine) workerHost(s service) (host entropy.WorkerHost, err error) {
 
 // workerClient returns a client with the worker's credentials or, before it has joined, with a
 // token. It talks only to server, and writes nothing in the worker's directory.
-func (m *machine) workerClient(s service, server, token string) (*entropy.Client, error) {
+func (m *machine) workerClient(s service, server, token string) (*workerclient.Client, error) {
 	conf, err := s.clientConfig(server, token)
 	if err != nil {
 		return nil, err
 	}
 	member, err := identity.LoadMembership(s.data)
 	if errors.Is(err, fs.ErrNotExist) {
-		return entropy.NewClient(conf)
+		return workerclient.New(workerclient.Config{ClientConfig: conf})
 	} else if err != nil {
 		return nil, err
 	}
@@ -182,9 +183,9 @@ func (s service) clientConfig(server, token string) (entropy.ClientConfig, error
 }
 
 // clientWithKeys returns a client that uses the keys in the worker's directory.
-func (s service) clientWithKeys(conf entropy.ClientConfig) (*entropy.Client, error) {
-	var err error
-	if conf.WorkerKey, err = identity.ReadSecretFile(filepath.Join(s.data, identity.WorkerKeyFile)); err != nil {
+func (s service) clientWithKeys(base entropy.ClientConfig) (_ *workerclient.Client, err error) {
+	conf := workerclient.Config{ClientConfig: base}
+	if conf.Key, err = identity.ReadSecretFile(filepath.Join(s.data, identity.WorkerKeyFile)); err != nil {
 		return nil, err
 	}
 	if s.has(identity.SigningKeyFile) {
@@ -195,5 +196,5 @@ func (s service) clientWithKeys(conf entropy.ClientConfig) (*entropy.Client, err
 	if cert, err := tls.LoadX509KeyPair(filepath.Join(s.data, identity.ClientCertFile), filepath.Join(s.data, identity.ClientKeyFile)); err == nil {
 		conf.Certificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }
 	}
-	return entropy.NewClient(conf)
+	return workerclient.New(conf)
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
@@ -28,12 +29,12 @@ type filter struct {
 // identity describes the user who runs the command.
 type identity struct {
 	logins []string // local login names and UID
-	entropy.SessionInfo
+	core.SessionInfo
 }
 
 // within returns the only tenant that the caller can see, or "" if the caller is not limited to one.
 func (me *identity) within() string {
-	return entropy.Principal{Role: me.Role, Level: me.Level, Tenant: me.Tenant}.Within()
+	return core.Principal{Role: me.Role, Level: me.Level, Tenant: me.Tenant}.Within()
 }
 
 func (s *session) identify(ctx context.Context) (me identity, err error) {
@@ -111,9 +112,9 @@ func (f *filter) selects(r *record) bool {
 // names, because two of them may have the same login name on different machines.
 func (f *filter) mine(r *record) bool {
 	switch me := &f.caller; {
-	case me.Role == entropy.RoleJob: // an actor sees only itself and its descendants
+	case me.Role == core.RoleJob: // an actor sees only itself and its descendants
 		return true
-	case me.Role == entropy.RolePerson && r.person() != "":
+	case me.Role == core.RolePerson && r.person() != "":
 		return r.person() == me.Name
 	case r.batch().User != "":
 		return slices.Contains(me.logins, r.batch().User) && (!f.certain || r.person() == "" || slices.Contains(me.logins, r.person()))

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/pages"
@@ -87,7 +88,7 @@ func (s *session) page(ctx context.Context, f entropy.JobFilter) (entropy.JobPag
 // listing, and a single record for all members that do not exist yet.
 func (s *session) laterMembers(ctx context.Context, f entropy.JobFilter, index int) (records []*record, err error) {
 	array, err := s.array(ctx, f.Array)
-	if err != nil || array == nil || array.Array.Count <= entropy.MaxArray {
+	if err != nil || array == nil || array.Array.Count <= jobs.MaxArray {
 		return nil, err
 	}
 	last, err := s.service.Job(ctx, entropy.MemberID(f.Array, array.Array.Last))

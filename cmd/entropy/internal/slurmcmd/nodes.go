@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
@@ -38,7 +40,7 @@ var (
 
 func (n *node) state() nodeState {
 	switch {
-	case n.State == entropy.WorkerLost:
+	case n.State == jobs.WorkerLost:
 		return nodeDown
 	case !n.Schedulable() && n.jobs > 0:
 		return nodeDraining
@@ -59,8 +61,8 @@ func (n *node) cpus() int64 {
 func (n *node) usedCPUs() int64 { return min(n.cpus(), count(n.used[entropy.ResourceCPU])) }
 
 // memory returns the node's memory in MiB.
-func (n *node) memory() int64     { return count(n.Resources[entropy.ResourceMemory]) >> 20 }
-func (n *node) usedMemory() int64 { return mebibytes(n.used[entropy.ResourceMemory]) }
+func (n *node) memory() int64     { return count(n.Resources[jobs.ResourceMemory]) >> 20 }
+func (n *node) usedMemory() int64 { return mebibytes(n.used[jobs.ResourceMemory]) }
 
 func (n *node) freeMemory() string {
 	if n.Load == nil {
@@ -79,14 +81,14 @@ func (n *node) load() string {
 
 // gres formats the GPU count of the given resources as gpu:2, or as gpu:MODEL:2 if the node has one model.
 func (n *node) gres(of entropy.Resources) string {
-	if n.Resources[entropy.ResourceGPU] == 0 {
+	if n.Resources[jobs.ResourceGPU] == 0 {
 		return orNull("")
 	}
-	differs := func(d entropy.Device) bool { return d.Model == "" || d.Profile != "" || d.Model != n.Devices[0].Model }
+	differs := func(d jobs.Device) bool { return d.Model == "" || d.Profile != "" || d.Model != n.Devices[0].Model }
 	if len(n.Devices) == 0 || slices.ContainsFunc(n.Devices, differs) {
-		return "gpu:" + of[entropy.ResourceGPU].String()
+		return "gpu:" + of[jobs.ResourceGPU].String()
 	}
-	return "gpu:" + n.Devices[0].Label() + ":" + of[entropy.ResourceGPU].String()
+	return "gpu:" + n.Devices[0].Label() + ":" + of[jobs.ResourceGPU].String()
 }
 
 func (n *node) features() string { return orNull(strings.Join(featureNames(n.Labels), ",")) }
@@ -95,7 +97,7 @@ func (n *node) reason() string {
 	switch {
 	case n.Schedulable():
 		return cmp.Or(n.partialFaults(), "none")
-	case n.State == entropy.WorkerLost:
+	case n.State == jobs.WorkerLost:
 		return "Not responding"
 	}
 	return cmp.Or(cli.Printable(n.Unfit), n.Evacuating, n.Reason, "drained")
@@ -106,7 +108,7 @@ func (n *node) reason() string {
 func (n *node) partialFaults() string {
 	var all []string
 	for _, r := range n.Restrictions {
-		if r.Kind == entropy.RestrictQuarantined {
+		if r.Kind == jobs.RestrictQuarantined {
 			all = append(all, "quarantined for "+r.Tenant)
 		}
 	}
@@ -130,7 +132,7 @@ func (s *session) nodes(ctx context.Context) (nodes []*node, err error) {
 	}
 	byName := map[string]*node{}
 	for i := range workers {
-		if w := &workers[i]; w.State != entropy.WorkerLeft {
+		if w := &workers[i]; w.State != jobs.WorkerLeft {
 			byName[string(w.ID)] = &node{WorkerInfo: w, used: entropy.Resources{}}
 		}
 	}
@@ -140,19 +142,19 @@ func (s *session) nodes(ctx context.Context) (nodes []*node, err error) {
 			if n := byName[host]; n != nil {
 				n.jobs++
 				n.used[entropy.ResourceCPU] += cmp.Or(r.held(entropy.ResourceCPU), entropy.Unit)
-				n.used[entropy.ResourceMemory] += r.held(entropy.ResourceMemory)
-				n.used[entropy.ResourceGPU] += r.held(entropy.ResourceGPU)
+				n.used[jobs.ResourceMemory] += r.held(jobs.ResourceMemory)
+				n.used[jobs.ResourceGPU] += r.held(jobs.ResourceGPU)
 			}
 		}
 	}
 	for _, n := range byName {
 		for _, h := range n.GPUHolders {
 			if h.JobID == "" { // another tenant's
-				n.used[entropy.ResourceGPU] += h.GPU.Amount
+				n.used[jobs.ResourceGPU] += h.GPU.Amount
 			}
 		}
 		// n.Running may be a heartbeat old, so use it only for jobs that the caller cannot see.
-		if unseen := n.Running - n.jobs; unseen > 0 && me.within() != "" && n.State == entropy.WorkerAlive {
+		if unseen := n.Running - n.jobs; unseen > 0 && me.within() != "" && n.State == jobs.WorkerAlive {
 			n.jobs += unseen
 			n.used[entropy.ResourceCPU] += entropy.Amount(unseen) * entropy.Unit
 		}
@@ -172,11 +174,11 @@ type partition struct {
 func (s *session) partitions(ctx context.Context, names []string) (found []partition, err error) {
 	policy, err := s.service.Policy(ctx)
 	if len(names) == 0 {
-		others := slices.DeleteFunc(slices.Sorted(maps.Keys(policy.Queues)), func(name string) bool { return name == entropy.DefaultQueue })
-		names = append([]string{entropy.DefaultQueue}, others...)
+		others := slices.DeleteFunc(slices.Sorted(maps.Keys(policy.Queues)), func(name string) bool { return name == jobs.DefaultQueue })
+		names = append([]string{jobs.DefaultQueue}, others...)
 	}
 	for _, name := range names {
-		if entropy.ValidateID("queue", name) == nil {
+		if core.ValidateID("queue", name) == nil {
 			found = append(found, partition{name, policy.Queues[name].Paused, *cmp.Or(policy.Limits, new(service.JobLimits))})
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -150,7 +151,7 @@ func parseSpans(text string) (spans, bool) {
 		first, err1 := strconv.ParseUint(from, 10, 30)
 		last, err2 := strconv.ParseUint(to, 10, 30)
 		step, _ := strconv.ParseUint(every, 10, 30) // 0 is refused below
-		if err1 != nil || err2 != nil || last < first || stepped && (step == 0 || (last-first)/step > entropy.MaxLargeArray) {
+		if err1 != nil || err2 != nil || last < first || stepped && (step == 0 || (last-first)/step > jobs.MaxLargeArray) {
 			return nil, false
 		}
 		if !stepped {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
@@ -72,10 +73,10 @@ func (s *session) dependency(ctx context.Context, r *record) string {
 	}
 	var parts []string
 	for _, d := range r.Spec.After {
-		if d.Into != "" && slices.Contains(r.Spec.After, entropy.Dependency{Job: d.Job, On: entropy.OnFailure}) {
+		if d.Into != "" && slices.Contains(r.Spec.After, entropy.Dependency{Job: d.Job, On: jobs.OnFailure}) {
 			continue // this dependency only supplies the files of an afternotok dependency
 		}
-		kind, id := cmp.Or(map[string]string{entropy.OnEnd: "afterany:", entropy.OnFailure: "afternotok:"}[d.On], "afterok:"), string(d.Job)
+		kind, id := cmp.Or(map[string]string{jobs.OnEnd: "afterany:", jobs.OnFailure: "afternotok:"}[d.On], "afterok:"), string(d.Job)
 		j, err := s.array(ctx, d.Job)
 		if j == nil && err == nil {
 			j, err = s.service.Job(ctx, d.Job)

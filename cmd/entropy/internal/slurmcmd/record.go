@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/internal/analysis/accounting"
@@ -147,13 +148,13 @@ func (r *record) excludedNodes() string {
 	return slurm.CompressHosts(names)
 }
 
-func (r *record) requestedNodes() string { return r.Spec.Require[entropy.LabelWorker] }
+func (r *record) requestedNodes() string { return r.Spec.Require[jobs.LabelWorker] }
 
 // features returns the labels that the job requires, other than those that Entropy adds.
 func (r *record) features() string {
 	labels := maps.Clone(r.Spec.Require)
-	delete(labels, entropy.LabelWorker)
-	delete(labels, entropy.LabelBatch)
+	delete(labels, jobs.LabelWorker)
+	delete(labels, jobs.LabelBatch)
 	return strings.Join(featureNames(labels), "&")
 }
 
@@ -194,11 +195,11 @@ func (r *record) cpusPerNode() int64 { return max(1, count(r.held(entropy.Resour
 func (r *record) cpus() int64        { return r.cpusPerNode() * r.nodes() }
 
 // memory returns the job's memory per node, in KiB.
-func (r *record) memory() int64 { return mebibytes(r.held(entropy.ResourceMemory)) << 10 }
+func (r *record) memory() int64 { return mebibytes(r.held(jobs.ResourceMemory)) << 10 }
 
 // gres returns the GPUs of one node, as gres:gpu:2.
 func (r *record) gres() string {
-	switch n := r.held(entropy.ResourceGPU); {
+	switch n := r.held(jobs.ResourceGPU); {
 	case n == 0:
 		return "N/A"
 	case r.Spec.GPU != "":
@@ -215,7 +216,7 @@ func (r *record) tres(unit string) []string {
 		parts = append(parts, "mem="+size(kib, unit))
 	}
 	parts = append(parts, "node="+decimal(r.nodes()), "billing="+decimal(r.cpus()))
-	if n := r.held(entropy.ResourceGPU); n > 0 {
+	if n := r.held(jobs.ResourceGPU); n > 0 {
 		parts = append(parts, "gres/gpu="+(n*entropy.Amount(r.nodes())).String())
 	}
 	return parts
@@ -226,7 +227,7 @@ func (r *record) priority() int {
 	if r.Held {
 		return 0
 	}
-	return r.Priority() - entropy.MinPriority + 1
+	return r.Priority() - jobs.MinPriority + 1
 }
 
 // eligible returns when the job became eligible to run, or zero while it is held or waits for dependencies.

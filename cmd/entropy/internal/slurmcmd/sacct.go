@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
@@ -245,7 +246,7 @@ func (o *sacct) runs(ctx context.Context, s *session, r *record) (runs []*record
 		}
 		job, earlier := *r.Job, *r
 		job.FinishedAt, earlier.Job, earlier.run, earlier.state = t.EndedAt, &job, t, requeued
-		if t.End == entropy.EndFailed || t.End == entropy.EndLost {
+		if t.End == jobs.EndFailed || t.End == entropy.EndLost {
 			earlier.state = failure(t.Reason, t.Message)
 		}
 		runs = append(runs, &earlier)

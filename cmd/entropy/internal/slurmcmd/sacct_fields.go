@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // ofJob wraps a column's value function so that the column is empty on the batch step's line, the extra line (17.batch)
@@ -100,7 +101,7 @@ func sacctTimes(now time.Time) fields[*record] {
 		}
 		return max(0, cmp.Or(r.start(), r.end(), now).Sub(r.eligible())).Truncate(time.Second)
 	}
-	used := func(part func(*entropy.Usage) entropy.Duration) func(*record) string {
+	used := func(part func(*jobs.Usage) entropy.Duration) func(*record) string {
 		return func(r *record) string {
 			if r.run == nil {
 				return cpuDuration(0)
@@ -129,8 +130,8 @@ func sacctTimes(now time.Time) fields[*record] {
 		{header: "CPUTime", width: 10, value: func(r *record) string { return longDuration(reserved(r)) }},
 		{header: "CPUTimeRAW", width: 10, value: func(r *record) string { return seconds(reserved(r)) }},
 		{header: "TotalCPU", width: 10, value: totalCPU},
-		{header: "UserCPU", width: 10, value: used(func(u *entropy.Usage) entropy.Duration { return u.UserCPU })},
-		{header: "SystemCPU", width: 10, value: used(func(u *entropy.Usage) entropy.Duration { return u.SystemCPU })},
+		{header: "UserCPU", width: 10, value: used(func(u *jobs.Usage) entropy.Duration { return u.UserCPU })},
+		{header: "SystemCPU", width: 10, value: used(func(u *jobs.Usage) entropy.Duration { return u.SystemCPU })},
 	}
 }
 

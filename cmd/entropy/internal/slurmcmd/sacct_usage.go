@@ -5,15 +5,16 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/accounting"
 )
 
 // used returns the resource usage of the displayed attempt: the latest measurement while it runs, and the totals once
 // it has ended.
-func (r *record) used() entropy.Sample {
+func (r *record) used() jobs.Sample {
 	switch {
 	case r.run == nil:
-		return entropy.Sample{CPUTime: new(entropy.Duration)}
+		return jobs.Sample{CPUTime: new(entropy.Duration)}
 	case r.run.End == "" && r.Activity != nil && r.Activity.Total != nil:
 		return *r.Activity.Total
 	}
@@ -31,7 +32,7 @@ func totalCPU(r *record) string {
 // sampledFields returns the sacct fields that come from the worker's periodic resource measurements. They appear only
 // on the batch step's line, and unknown values are left out.
 func sampledFields(unit string) fields[*record] {
-	ofSample := func(value func(entropy.Sample) string) func(*record) string {
+	ofSample := func(value func(jobs.Sample) string) func(*record) string {
 		return func(r *record) string {
 			if !r.step {
 				return ""
@@ -45,14 +46,14 @@ func sampledFields(unit string) fields[*record] {
 		}
 		return size(*n>>10, unit)
 	}
-	read := ofSample(func(s entropy.Sample) string { return bytes(s.Read) })
-	written := ofSample(func(s entropy.Sample) string { return bytes(s.Written) })
+	read := ofSample(func(s jobs.Sample) string { return bytes(s.Read) })
+	written := ofSample(func(s jobs.Sample) string { return bytes(s.Written) })
 	return fields[*record]{
 		{header: "MaxDiskRead", width: 12, value: read},
 		{header: "AveDiskRead", width: 14, value: read},
 		{header: "MaxDiskWrite", width: 12, value: written},
 		{header: "AveDiskWrite", width: 14, value: written},
-		{header: "TRESUsageInTot", width: 14, value: ofSample(func(s entropy.Sample) string {
+		{header: "TRESUsageInTot", width: 14, value: ofSample(func(s jobs.Sample) string {
 			var parts []string
 			if s.CPUTime != nil {
 				parts = append(parts, "cpu="+longDuration(s.CPUTime.D()))

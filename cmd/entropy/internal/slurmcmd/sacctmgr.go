@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -123,7 +123,7 @@ func (s *session) associations(ctx context.Context, users []string) (rows []asso
 		return nil, nil
 	}
 	within := me.within()
-	standard := cmp.Or(within, entropy.DefaultTenant)
+	standard := cmp.Or(within, jobs.DefaultTenant)
 	rows = []association{{names[0], standard, standard}}
 	if within != "" {
 		return rows, nil

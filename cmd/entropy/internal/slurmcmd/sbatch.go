@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
@@ -151,7 +152,7 @@ func (b *batchJob) deliver(ctx context.Context) error {
 	if result.Created {
 		b.warnOfOldOutput(began)
 	}
-	if queue := b.sub.Spec.Queue; queue != "" && queue != entropy.DefaultQueue && !b.brief {
+	if queue := b.sub.Spec.Queue; queue != "" && queue != jobs.DefaultQueue && !b.brief {
 		policy, err := service.Policy(ctx)
 		if _, known := policy.Queues[queue]; err == nil && !known {
 			b.inform("the lab has not defined the partition %s, so it is a queue without limits that every worker serves", queue)

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
@@ -137,7 +138,7 @@ func (b *batchJob) isOuter(d entropy.Dependency) bool {
 
 func (b *batchJob) dependOnOuter() {
 	if spec := &b.sub.Spec; !slices.ContainsFunc(spec.After, b.isOuter) {
-		spec.After = append(spec.After, entropy.Dependency{Job: b.outer.ID, On: entropy.OnEnd})
+		spec.After = append(spec.After, entropy.Dependency{Job: b.outer.ID, On: jobs.OnEnd})
 	}
 }
 
@@ -215,8 +216,8 @@ func (b *batchJob) takeResults(c *chain) error {
 		case up.FilesDeletedAt != nil:
 			return cli.Usagef("the files of job %s were deleted, so this job cannot continue with them", ref).
 				WithHint("if you have fetched them, leave out the dependency; otherwise submit job %s again", ref)
-		case spec.After[i].On == entropy.OnFailure: // an OnFailure dependency cannot supply files, so add an OnEnd one
-			spec.After = append(slices.Clip(spec.After), entropy.Dependency{Job: up.ID, On: entropy.OnEnd, Into: slurm.ResultDir(i, up.Array != nil)})
+		case spec.After[i].On == jobs.OnFailure: // an OnFailure dependency cannot supply files, so add an OnEnd one
+			spec.After = append(slices.Clip(spec.After), entropy.Dependency{Job: up.ID, On: jobs.OnEnd, Into: slurm.ResultDir(i, up.Array != nil)})
 		default:
 			spec.After[i].Into = slurm.ResultDir(i, up.Array != nil)
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -48,7 +49,7 @@ func (b *batchJob) addImplied(ctx context.Context, service cli.Client, c *chain)
 		case up.FilesDeletedAt != nil:
 			b.a.Notef("warning: the files of job %s were deleted, so this job gets only those that you have fetched", cli.JobRef(up))
 		default:
-			spec.After = append(spec.After, entropy.Dependency{Job: id, On: entropy.OnEnd})
+			spec.After = append(spec.After, entropy.Dependency{Job: id, On: jobs.OnEnd})
 			c.after, refs = append(c.after, up), append(refs, cli.JobRef(up))
 		}
 	}

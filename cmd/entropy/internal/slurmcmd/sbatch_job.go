@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
@@ -140,10 +142,10 @@ func (b *batchJob) prepare(ctx context.Context, path, name string, args []string
 		return err
 	}
 	spec := &b.sub.Spec
-	if spec.Grace == 0 && spec.Disconnect.Worker != entropy.DisconnectStop { // a job that must end within its lease cannot wait so long
+	if spec.Grace == 0 && spec.Disconnect.Worker != jobs.DisconnectStop { // a job that must end within its lease cannot wait so long
 		spec.Grace = entropy.Duration(slurmGrace)
 	}
-	if b.sub.Array != nil && b.sub.Array.Replace == "" && slices.ContainsFunc(args, func(s string) bool { return strings.Contains(s, entropy.DefaultReplace) }) {
+	if b.sub.Array != nil && b.sub.Array.Replace == "" && slices.ContainsFunc(args, func(s string) bool { return strings.Contains(s, jobs.DefaultReplace) }) {
 		b.sub.Array.Replace = "\x01" // a placeholder that matches nothing, because Slurm does not substitute in arguments
 	}
 	if b.outer, err = submit.OuterJob(ctx, b.a); err != nil {
@@ -170,7 +172,7 @@ func (b *batchJob) checkAccount(ctx context.Context) error {
 		return err
 	}
 	var me identity
-	me.SessionInfo, err = cli.Patiently(ctx, b.a, func() (entropy.SessionInfo, error) { return service.Session(ctx) })
+	me.SessionInfo, err = cli.Patiently(ctx, b.a, func() (core.SessionInfo, error) { return service.Session(ctx) })
 	if own := me.within(); err == nil && own != "" && own != account {
 		b.a.Notef("--account=%s is ignored; your jobs belong to tenant %s", cli.Printable(account), own)
 		spec.Tenant, b.script.Options["account"] = own, own
@@ -253,7 +255,7 @@ func (b *batchJob) setSignal() (err error) {
 	seconds, _ := strconv.Atoi(cmp.Or(m[3], "60")) // the pattern allows only digits
 	spec := b.sub.Spec.Batch
 	spec.SignalBefore, spec.SignalShell = entropy.Duration(time.Duration(seconds)*time.Second), strings.ContainsAny(m[1], "Bb")
-	spec.Signal, err = entropy.ParseSignal(m[2])
+	spec.Signal, err = jobs.ParseSignal(m[2])
 	return err
 }
 
@@ -265,7 +267,7 @@ func (b *batchJob) setLimits() error {
 	}
 	spec := &b.sub.Spec
 	for _, host := range hosts {
-		if spec.Require[entropy.LabelWorker] == host {
+		if spec.Require[jobs.LabelWorker] == host {
 			return cli.Usagef("worker %s is both in --nodelist and in --exclude", host)
 		}
 		spec.Batch.Exclude = append(spec.Batch.Exclude, entropy.WorkerID(host))
@@ -288,9 +290,9 @@ func (b *batchJob) setMail() error {
 		switch kind {
 		case "", "NONE":
 		case "END", "ALL":
-			on = entropy.NotifyOnEnd
+			on = jobs.NotifyOnEnd
 		case "FAIL", "TIME_LIMIT", "INVALID_DEPEND":
-			on = cmp.Or(on, entropy.NotifyOnFail)
+			on = cmp.Or(on, jobs.NotifyOnFail)
 		case "BEGIN", "REQUEUE", "STAGE_OUT", "ARRAY_TASKS", "TIME_LIMIT_50", "TIME_LIMIT_80", "TIME_LIMIT_90":
 			unsent = append(unsent, kind)
 		default:
@@ -334,7 +336,7 @@ func (b *batchJob) setSingleton(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("look for jobs of the same name: %w", err)
 		}
-		d := entropy.Dependency{Job: j.ID, On: entropy.OnEnd}
+		d := entropy.Dependency{Job: j.ID, On: jobs.OnEnd}
 		if j.Spec.Array != nil {
 			d.Job = j.Spec.Array.Of
 		}

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/activeenv"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
@@ -124,7 +125,7 @@ func (b *batchJob) locateEnvironment() {
 }
 
 // applyPolicy makes --no-requeue the default if the cluster's policy requires it.
-func (b *batchJob) applyPolicy(report entropy.DirectoryReport) {
+func (b *batchJob) applyPolicy(report jobs.DirectoryReport) {
 	spec := &b.sub.Spec
 	if report.NoRequeue && !b.script.Options.Has("requeue") && spec.Retry.MaxAttempts <= 1 && !spec.Preemptible && !spec.RestartStuck && spec.Checkpoint == nil {
 		spec.Retry.NoRetry, spec.Retry.LostTimeout = true, cmp.Or(spec.Retry.LostTimeout, entropy.Duration(submit.NoRequeueTimeout))
@@ -250,7 +251,7 @@ var comparesTimes = lazyregexp.New(`(?m)^[^#\n]*?(\bls(?: +[^\s;&|)]+)*? +(?:-[A
 
 // warnOfLimits warns about the ways in which the job will behave differently because it runs in an uploaded copy rather
 // than in a shared directory.
-func (b *batchJob) warnOfLimits(report entropy.DirectoryReport) {
+func (b *batchJob) warnOfLimits(report jobs.DirectoryReport) {
 	spec := &b.sub.Spec
 	if !shipped.Is(spec) {
 		return

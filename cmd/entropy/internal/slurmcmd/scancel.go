@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -59,7 +60,7 @@ func (o *scancel) readOptions(refs []string) (err error) {
 		o.signal = strings.TrimPrefix(cli.SignalName(n), "SIG")
 	}
 	if o.signal != "" {
-		if o.signal, err = entropy.ParseSignal(o.signal); err != nil {
+		if o.signal, err = jobs.ParseSignal(o.signal); err != nil {
 			return err
 		}
 	}
@@ -138,7 +139,7 @@ func (o *scancel) sendSignals(ctx context.Context, s *session, records []*record
 			toSteps = []bool{true, false}
 		}
 		for _, steps := range toSteps {
-			if err := s.service.Signal(ctx, r.ID, entropy.SignalRequest{Signal: o.signal, Steps: steps}); err != nil {
+			if err := s.service.Signal(ctx, r.ID, jobs.SignalRequest{Signal: o.signal, Steps: steps}); err != nil {
 				s.fail(fmt.Errorf("job %s: %w", r.id(), err))
 			}
 		}

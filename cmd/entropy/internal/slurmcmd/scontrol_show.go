@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
@@ -85,7 +86,7 @@ func (s *session) showConfig(ctx context.Context) error {
 		{"AccountingStorageType", "accounting_storage/slurmdbd"}, // tools take this value to mean that sacct works
 		{"ClusterName", clusterName},
 		{"JobRequeue", requeue},
-		{"MaxArraySize", decimal(entropy.MaxLargeArray)},
+		{"MaxArraySize", decimal(jobs.MaxLargeArray)},
 		{"MinJobAge", seconds(minJobAge) + " sec"},
 		{"SLURM_VERSION", slurmVersion},
 	} {
@@ -162,7 +163,7 @@ func (s *session) jobLines(ctx context.Context, r *record) []string {
 	addIf(r.run == nil && r.Attempt > 0 && r.Message != "", "SystemComment="+r.Message)
 	addIf(r.batch().Comment != "", "Comment="+r.batch().Comment)
 	lines = append(lines, "StdErr="+r.stderr(), "StdIn=/dev/null", "StdOut="+r.stdout())
-	addIf(r.held(entropy.ResourceGPU) > 0, "TresPerNode="+r.gres())
+	addIf(r.held(jobs.ResourceGPU) > 0, "TresPerNode="+r.gres())
 	return lines
 }
 
@@ -219,7 +220,7 @@ func nodeTRES(cpus, mib int64, resources entropy.Resources) string {
 	if mib > 0 {
 		parts = append(parts, "mem="+size(mib<<10, ""))
 	}
-	if n := resources[entropy.ResourceGPU]; n > 0 {
+	if n := resources[jobs.ResourceGPU]; n > 0 {
 		parts = append(parts, "gres/gpu="+n.String())
 	}
 	return strings.Join(parts, ",")
@@ -236,7 +237,7 @@ func (s *session) showPartitions(ctx context.Context, names []string) (shown [][
 	}
 	for _, p := range partitions {
 		standard := "NO"
-		if p.name == entropy.DefaultQueue {
+		if p.name == jobs.DefaultQueue {
 			standard = "YES"
 		}
 		shown = append(shown, []string{

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
@@ -59,7 +60,7 @@ func (s *session) updateJob(ctx context.Context, id entropy.JobID, settings []st
 			return fmt.Errorf("cannot update %q: %w", setting, err)
 		}
 	}
-	var result entropy.EditResult
+	var result jobs.EditResult
 	err := s.connect(ctx, func() (err error) { result, err = s.service.Edit(ctx, id, r); return err })
 	if err == nil && len(result.Problems) > 0 {
 		return errors.New(strings.Join(result.Problems, "; "))
@@ -86,7 +87,7 @@ func addSetting(r *entropy.EditRequest, old *entropy.JobSpec, setting string) er
 		if err == nil && mib >= 1<<32 {
 			return errors.New("the amount is too large")
 		}
-		set.Resources = entropy.Resources{entropy.ResourceMemory: entropy.Bytes(mib << 20)}
+		set.Resources = entropy.Resources{jobs.ResourceMemory: entropy.Bytes(mib << 20)}
 		return err
 	case "arraytaskthrottle":
 		n, err := strconv.Atoi(value)

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // marked returns the name, with * for the default partition.
 func (p partition) marked() string {
-	if p.name == entropy.DefaultQueue {
+	if p.name == jobs.DefaultQueue {
 		return p.name + "*"
 	}
 	return p.name

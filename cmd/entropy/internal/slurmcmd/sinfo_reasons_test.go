@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func TestSinfoListsQuarantinesAndFaultyGPUs(t *testing.T) {
@@ -11,12 +12,12 @@ func TestSinfoListsQuarantinesAndFaultyGPUs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for want, w := range map[string]entropy.Worker{
-		"none":                {Devices: []entropy.Device{{Fault: "resumed", Trusted: "resumed"}}},
-		"GPU 1: gone":         {Devices: []entropy.Device{{}, {Index: 1, Lost: true, Fault: "gone"}}},
-		"quarantined for lab": {Restrictions: []entropy.Restriction{{Kind: entropy.RestrictQuarantined, Tenant: "lab"}}},
+	for want, w := range map[string]jobs.Worker{
+		"none":                {Devices: []jobs.Device{{Fault: "resumed", Trusted: "resumed"}}},
+		"GPU 1: gone":         {Devices: []jobs.Device{{}, {Index: 1, Lost: true, Fault: "gone"}}},
+		"quarantined for lab": {Restrictions: []entropy.Restriction{{Kind: jobs.RestrictQuarantined, Tenant: "lab"}}},
 	} {
-		w.State = entropy.WorkerAlive
+		w.State = jobs.WorkerAlive
 		if n := (&node{WorkerInfo: &entropy.WorkerInfo{Worker: w}}); n.reason() != want || selects(n) != (want != "none") {
 			t.Errorf("reason %q, want %q; listed: %t", n.reason(), want, selects(n))
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -180,7 +181,7 @@ func (o *squeue) load(ctx context.Context, s *session) ([]*record, error) {
 // findOrPrefix is like find, but treats a ref that matches no single job as an ID prefix.
 func findOrPrefix(ctx context.Context, s *session, ref string, own entropy.JobFilter) ([]*record, error) {
 	found, err := s.find(ctx, ref, own.States)
-	_, _, short := entropy.Shortened(ref)
+	_, _, short := core.Shortened(ref)
 	if ambiguous := short && entropy.ErrorCode(err) == entropy.CodeConflict; !ambiguous && (!errors.Is(err, errNoJob) || slurmID().MatchString(ref)) {
 		return found, err
 	}

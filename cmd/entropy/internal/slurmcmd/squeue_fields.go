@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func squeueFields(ctx context.Context, s *session) fields[*record] {
@@ -44,7 +44,7 @@ func squeueFields(ctx context.Context, s *session) fields[*record] {
 		{letter: "Z", names: "WorkDir", header: "WORK_DIR", value: (*record).workDir},
 		{letter: "Q", names: "PriorityLong", header: "PRIORITY", value: func(r *record) string { return decimal(r.priority()) }, order: priority},
 		{letter: "p", names: "Priority", header: "PRIORITY", order: priority, value: func(r *record) string {
-			return fmt.Sprintf("%.14f", float64(r.priority())/(entropy.MaxPriority-entropy.MinPriority+1))
+			return fmt.Sprintf("%.14f", float64(r.priority())/(jobs.MaxPriority-jobs.MinPriority+1))
 		}},
 		{letter: "y", names: "Nice", header: "NICE", value: func(r *record) string { return decimal(-r.Priority()) },
 			order: orderBy(func(r *record) int { return -r.Priority() })},

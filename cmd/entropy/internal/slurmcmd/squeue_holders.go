@@ -6,6 +6,8 @@ import (
 	"strconv"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 )
 
@@ -30,10 +32,10 @@ func (s *session) otherHolders(ctx context.Context) (records []*record, err erro
 				byNumber[h.Number], records = r, append(records, r)
 			}
 			if workers[i].ID == r.run.WorkerID {
-				r.run.Resources[entropy.ResourceGPU] += h.GPU.Amount
+				r.run.Resources[jobs.ResourceGPU] += h.GPU.Amount
 			}
-			if !slices.ContainsFunc(r.run.Members, func(m entropy.JobMember) bool { return m.WorkerID == workers[i].ID }) {
-				r.run.Members = append(r.run.Members, entropy.JobMember{WorkerID: workers[i].ID})
+			if !slices.ContainsFunc(r.run.Members, func(m jobs.JobMember) bool { return m.WorkerID == workers[i].ID }) {
+				r.run.Members = append(r.run.Members, jobs.JobMember{WorkerID: workers[i].ID})
 				r.Spec.Nodes = &entropy.Nodes{Most: len(r.run.Members)}
 			}
 		}
@@ -48,7 +50,7 @@ func holderRecord(h *service.GPUHolder, w entropy.WorkerID) *record {
 		Spec:     entropy.JobSpec{Name: hiddenName, Tenant: h.Tenant, Queue: h.Queue, RunTimeout: h.RunTimeout},
 		Attempts: []entropy.Attempt{{Number: 1, WorkerID: w, AssignedAt: since, StartedAt: &since, Resources: entropy.Resources{}}}}
 	if h.User != "" {
-		j.Principal = string(entropy.RolePerson) + ":" + h.User
+		j.Principal = string(core.RolePerson) + ":" + h.User
 	}
 	return newRecord(j)
 }

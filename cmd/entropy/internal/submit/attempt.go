@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/connect"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
@@ -27,7 +28,7 @@ import (
 // is kept in locked files that are deleted with the attempt.
 
 // InActor reports whether the command runs in an actor's attempt.
-func InActor(a *cli.App) bool { return connect.IsJobToken(a.Env(entropy.EnvToken)) }
+func InActor(a *cli.App) bool { return connect.IsJobToken(a.Env(jobs.EnvToken)) }
 
 // AttemptDir returns the temporary directory of the attempt in which the command runs.
 func AttemptDir(a *cli.App) string {

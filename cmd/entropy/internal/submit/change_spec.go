@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
@@ -64,8 +66,8 @@ func changed(ctx context.Context, a *cli.App, f *Flags, old *entropy.Job, argv [
 	}
 	spec := old.Spec
 	f.start = moveBack(&spec)
-	spec.RetryOf, spec.Array, spec.Console, spec.After = "", nil, nil, entropy.SubmittedDependencies(spec.After)
-	spec.Labels = withoutKeys(spec.Labels, map[string]string{entropy.LabelRetryOf: "", reruns.LabelFirstRun: "", entropy.LabelSchedule: ""})
+	spec.RetryOf, spec.Array, spec.Console, spec.After = "", nil, nil, jobs.SubmittedDependencies(spec.After)
+	spec.Labels = withoutKeys(spec.Labels, map[string]string{jobs.LabelRetryOf: "", reruns.LabelFirstRun: "", schedules.LabelSchedule: ""})
 	given.VisitAll(func(flag *pflag.Flag) {
 		i := slices.IndexFunc(options, func(o option) bool { return o.name == flag.Name })
 		if flag.Changed && i >= 0 && options[i].take != nil {
@@ -197,7 +199,7 @@ func takeNoRetry(to, from *entropy.JobSpec) {
 
 // takeWorker moves a job to another worker; --worker "" lets it run on any.
 func takeWorker(to, from *entropy.JobSpec) {
-	to.Require = Overlay(withoutKeys(to.Require, map[string]string{entropy.LabelWorker: ""}), from.Require)
+	to.Require = Overlay(withoutKeys(to.Require, map[string]string{jobs.LabelWorker: ""}), from.Require)
 }
 
 // takeResources changes the given resources; an amount of 0 removes one.

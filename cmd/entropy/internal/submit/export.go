@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
@@ -52,9 +53,9 @@ func (e Exporter) Add(spec *entropy.JobSpec, env map[string]string) error {
 			size += len(name) + len(value) + 2
 		}
 	}
-	if size > entropy.MaxCommandSize {
+	if size > jobs.MaxCommandSize {
 		return cli.Usagef("the exported environment has %s, but the limit is %s; unset large variables, or select some with sbatch --export",
-			human.Size(int64(size)), human.Size(entropy.MaxCommandSize))
+			human.Size(int64(size)), human.Size(jobs.MaxCommandSize))
 	}
 	spec.Env = Overlay(env, spec.Env)
 	return nil

@@ -11,6 +11,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
@@ -96,7 +99,7 @@ func (f *Flags) submission(ctx context.Context, a *cli.App, args []string) (sub 
 		spec.Checkpoint = &saves
 	}
 	if (spec.ConcurrencyKey != "" || spec.Nodes != nil) && spec.Disconnect.Worker == "" {
-		spec.Disconnect.Worker = entropy.DisconnectStop // otherwise two copies could run during a network partition
+		spec.Disconnect.Worker = jobs.DisconnectStop // otherwise two copies could run during a network partition
 	}
 	if sub.Array, err = f.arraySpec(a, spec); err != nil {
 		return sub, err
@@ -118,7 +121,7 @@ func (f *Flags) checkID() error {
 	case f.key != "":
 		return cli.Usagef("--id and --idempotency-key cannot be combined")
 	}
-	return entropy.ValidateID("--id", f.id)
+	return core.ValidateID("--id", f.id)
 }
 
 // setRetries checks the timeouts, and completes the retry policy.
@@ -148,7 +151,7 @@ func (f *Flags) setParsed(spec *entropy.JobSpec, now time.Time) (err error) {
 		return err
 	}
 	if f.worker != "" {
-		spec.Require = Overlay(spec.Require, map[string]string{entropy.LabelWorker: f.worker})
+		spec.Require = Overlay(spec.Require, map[string]string{jobs.LabelWorker: f.worker})
 	}
 	if spec.Labels, err = cli.KeyValues("label", f.label); err != nil {
 		return err
@@ -177,7 +180,7 @@ func payload(s string) (json.RawMessage, error) {
 	b := []byte(s)
 	if name, ok := strings.CutPrefix(s, "@"); ok {
 		var err error
-		if b, err = textfile.ReadFile(name, entropy.MaxRequest); err != nil {
+		if b, err = textfile.ReadFile(name, service.MaxRequest); err != nil {
 			return nil, cli.Usagef("--payload: %s", entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
 		}
 	}

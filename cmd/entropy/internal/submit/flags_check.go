@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
@@ -35,7 +37,7 @@ func (d *timeLimit) Set(s string) error {
 	if n, err := strconv.ParseFloat(s, 64); err == nil && n != 0 {
 		return errors.New("a unit is required, as in " + s + "m for minutes or " + s + "s for seconds")
 	}
-	parse := entropy.ParseDuration
+	parse := core.ParseDuration
 	if clockLimit().MatchString(s) {
 		parse = slurm.ParseLimit
 	}
@@ -73,5 +75,5 @@ func (f *Flags) checkWorker(ctx context.Context, a *cli.App, spec *entropy.JobSp
 	if near := spelling.Closest(f.worker, names); near != "" {
 		return unknown.WithHint("did you mean --worker %s?", near)
 	}
-	return unknown.WithHint("list the workers with entropy workers; to wait for one that has not joined yet, use --require %s=%s", entropy.LabelWorker, f.worker)
+	return unknown.WithHint("list the workers with entropy workers; to wait for one that has not joined yet, use --require %s=%s", jobs.LabelWorker, f.worker)
 }

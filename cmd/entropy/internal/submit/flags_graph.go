@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
@@ -33,7 +35,7 @@ func cutCondition(s string) (ref, on string) {
 	if ref, on, _ = strings.Cut(s, ":"); on == "" || !strings.Contains(ref, "/") {
 		return ref, on
 	}
-	for _, on := range []string{entropy.OnSuccess, entropy.OnFailure, entropy.OnEnd} {
+	for _, on := range []string{jobs.OnSuccess, jobs.OnFailure, jobs.OnEnd} {
 		if ref, ok := strings.CutSuffix(s, ":"+on); ok {
 			return ref, on
 		}
@@ -45,16 +47,16 @@ func cutCondition(s string) (ref, on string) {
 func (f *Flags) dependencies(ctx context.Context, a *cli.App) (after []entropy.Dependency, err error) {
 	for _, s := range f.after {
 		ref, on := cutCondition(s)
-		if on == entropy.OnSuccess {
+		if on == jobs.OnSuccess {
 			on = ""
 		}
-		if on != "" && on != entropy.OnEnd && on != entropy.OnFailure {
+		if on != "" && on != jobs.OnEnd && on != jobs.OnFailure {
 			return nil, cli.Usagef("invalid --after %.80q", s).WithHint("write JOB, JOB:success, JOB:failure or JOB:end")
 		}
 		after = append(after, entropy.Dependency{Job: entropy.JobID(ref), On: on})
 	}
 	for _, s := range f.inputFrom {
-		d, err := entropy.ParseInputFrom(s)
+		d, err := jobs.ParseInputFrom(s)
 		if err != nil {
 			return nil, cli.Usagef("--input-from: %s", entropy.AsError(err).Message)
 		}
@@ -87,7 +89,7 @@ func (f *Flags) resources() (entropy.Resources, error) {
 		return nil, err
 	}
 	for _, p := range []struct{ name, flag, amount string }{{entropy.ResourceCPU, "cpus", f.cpus},
-		{entropy.ResourceMemory, "mem", f.memory}, {entropy.ResourceGPU, "gpus", f.gpus}} {
+		{jobs.ResourceMemory, "mem", f.memory}, {jobs.ResourceGPU, "gpus", f.gpus}} {
 		if p.amount == "" {
 			continue
 		}
@@ -95,7 +97,7 @@ func (f *Flags) resources() (entropy.Resources, error) {
 		if err != nil {
 			return nil, err
 		}
-		if p.name == entropy.ResourceMemory && n > 0 && n < 1<<20*entropy.Unit {
+		if p.name == jobs.ResourceMemory && n > 0 && n < 1<<20*entropy.Unit {
 			return nil, cli.Usagef("--mem %s is only %s bytes", p.amount, n).WithHint("add a unit, as in --mem %sM or --mem 4Gi", p.amount)
 		}
 		if r == nil {
@@ -118,7 +120,7 @@ func (f *Flags) arraySpec(a *cli.App, job *entropy.JobSpec) (spec *entropy.Array
 	case f.Array != "" && f.EachLine != "":
 		return nil, cli.Usagef("--array and --each-line cannot be combined")
 	case f.Array != "":
-		spec, err = entropy.ParseArray(f.Array)
+		spec, err = jobs.ParseArray(f.Array)
 	case f.EachLine != "":
 		spec, err = readLines(a, f.EachLine)
 	case f.replace != "":
@@ -149,20 +151,20 @@ func readLines(a *cli.App, name string) (*entropy.ArraySpec, error) {
 		return nil, cli.Usagef("--each-line: %s", entropy.AsError(textfile.Name(name, err)).Message).WithHint("%s", entropy.AsError(err).Hint)
 	}
 	lines := bufio.NewScanner(in)
-	lines.Buffer(nil, entropy.MaxCommandSize)
+	lines.Buffer(nil, jobs.MaxCommandSize)
 	spec, size, blank := new(entropy.ArraySpec), 0, 0
 	for lines.Scan() {
 		if strings.TrimSpace(lines.Text()) == "" {
 			blank++
 			continue
 		}
-		if size += len(lines.Bytes()); size > entropy.MaxRequest/2 {
-			return nil, cli.Usagef("--each-line: %s is larger than %d bytes", name, entropy.MaxRequest/2).
+		if size += len(lines.Bytes()); size > service.MaxRequest/2 {
+			return nil, cli.Usagef("--each-line: %s is larger than %d bytes", name, service.MaxRequest/2).
 				WithHint("upload the file with --input and use --array for its line numbers")
 		}
-		if len(spec.Lines) == entropy.MaxArray {
-			return nil, cli.Usagef("--each-line: %s has more than %d lines", name, entropy.MaxArray).
-				WithHint("split the file (split -l %d) and submit each part", entropy.MaxArray)
+		if len(spec.Lines) == jobs.MaxArray {
+			return nil, cli.Usagef("--each-line: %s has more than %d lines", name, jobs.MaxArray).
+				WithHint("split the file (split -l %d) and submit each part", jobs.MaxArray)
 		}
 		spec.Lines = append(spec.Lines, lines.Text())
 	}
@@ -170,7 +172,7 @@ func readLines(a *cli.App, name string) (*entropy.ArraySpec, error) {
 	case err != nil && entropy.ErrorCode(err) == entropy.CodeInvalid:
 		return nil, cli.Usagef("--each-line: %s: %s", name, entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
 	case err != nil:
-		return nil, cli.Usagef("--each-line: %s: %v", name, err).WithHint("a line can be at most %d bytes long", entropy.MaxCommandSize)
+		return nil, cli.Usagef("--each-line: %s: %v", name, err).WithHint("a line can be at most %d bytes long", jobs.MaxCommandSize)
 	case len(spec.Lines) == 0:
 		return nil, cli.Usagef("--each-line: %s has no lines", name).WithHint("an array needs at least one member")
 	case blank > 0:

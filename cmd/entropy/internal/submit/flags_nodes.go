@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -21,7 +22,7 @@ func (f *Flags) setNodes(spec *entropy.JobSpec) error {
 		}
 		return nil
 	}
-	n, err := entropy.ParseNodes(f.nodes)
+	n, err := jobs.ParseNodes(f.nodes)
 	if err != nil {
 		return err
 	}
@@ -43,7 +44,7 @@ func (f *Flags) setNodes(spec *entropy.JobSpec) error {
 // addMember parses one --member value and merges it with earlier values for the same ranks.
 func addMember(n *entropy.Nodes, text string) error {
 	head, flags, ok := strings.Cut(text, ":")
-	ranks, err := entropy.ParseArray(strings.TrimSpace(head))
+	ranks, err := jobs.ParseArray(strings.TrimSpace(head))
 	if !ok || err != nil || len(ranks.Indices) > 0 || ranks.MaxRunning > 0 {
 		return errors.New("it must start with a rank or a range of ranks, and a colon")
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/params"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
@@ -171,13 +172,13 @@ func warnOfShellValue(a *cli.App, array *entropy.ArraySpec, argv []string) {
 
 // keepLiteral prevents the substitution of parameters in the variables of spec that were exported from the shell.
 func keepLiteral(spec *entropy.JobSpec, exported map[string]string) {
-	names := strings.Fields(spec.Env[entropy.EnvLiteral])
+	names := strings.Fields(spec.Env[jobs.EnvLiteral])
 	for name, value := range exported {
 		if spec.Env[name] == value && strings.Contains(value, "{") && namedPlaceholder().MatchString(value) {
 			names = append(names, name)
 		}
 	}
 	if slices.Sort(names); len(names) > 0 {
-		spec.Env[entropy.EnvLiteral] = strings.Join(slices.Compact(names), " ")
+		spec.Env[jobs.EnvLiteral] = strings.Join(slices.Compact(names), " ")
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/installed"
@@ -83,7 +84,7 @@ func (f *Flags) noteVariables(a *cli.App, before map[string]string, spec *entrop
 	for _, name := range slices.Sorted(maps.Keys(Overlay(before, spec.Env))) {
 		_, explicit := given[name]
 		switch shell, exported := os.LookupEnv(name); {
-		case explicit || spec.Image != "" || name == entropy.EnvLiteral || slices.Contains(shellVariables, name) || describesLogin(name):
+		case explicit || spec.Image != "" || name == jobs.EnvLiteral || slices.Contains(shellVariables, name) || describesLogin(name):
 		case before[name] != spec.Env[name]:
 			taken = append(taken, name)
 		case exported && shell != spec.Env[name]:

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -97,8 +98,8 @@ func gatherInputs(ctx context.Context, paths []string) (Files, error) {
 		if err != nil {
 			return nil, localError(ctx, "--input", p, err)
 		}
-		if files = append(files, more...); len(files) > entropy.MaxInputs {
-			return nil, cli.Usagef("too many input files: the limit is %d", entropy.MaxInputs).WithHint("pack them into an archive and upload that")
+		if files = append(files, more...); len(files) > jobs.MaxInputs {
+			return nil, cli.Usagef("too many input files: the limit is %d", jobs.MaxInputs).WithHint("pack them into an archive and upload that")
 		}
 	}
 	return files, nil

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/jobfile"
 )
@@ -29,22 +30,22 @@ func readJobFile(a *cli.App, name string) (jobs []jobfile.Job, dir string, err e
 
 // FileSubmissions reads a job file, and returns its submissions and their inputs.
 func FileSubmissions(ctx context.Context, a *cli.App, name string) ([]entropy.Submission, Files, error) {
-	jobs, dir, err := readJobFile(a, name)
+	list, dir, err := readJobFile(a, name)
 	if err != nil {
 		return nil, nil, err
 	}
-	newID, err := childIDs(ctx, a, jobs)
+	newID, err := childIDs(ctx, a, list)
 	if err != nil {
 		return nil, nil, err
 	}
-	subs := jobfile.Submissions(jobs, newID)
+	subs := jobfile.Submissions(list, newID)
 	if err := cli.ResolveAfter(ctx, a, outsideDependencies(subs)); err != nil {
 		return nil, nil, err
 	}
 	var all Files
 	projects := fileProjects{}
-	for i := range jobs {
-		j, sub := &jobs[i], &subs[i]
+	for i := range list {
+		j, sub := &list[i], &subs[i]
 		bad := func(err error) error {
 			e := *entropy.AsError(err)
 			e.Message = name + ":" + strconv.Itoa(j.Line) + ": " + e.Message
@@ -85,7 +86,7 @@ func FileSubmissions(ctx context.Context, a *cli.App, name string) ([]entropy.Su
 		}
 		all = append(all, files...)
 	}
-	_, err = entropy.NewGroup(subs, "", a.Now()) // run the control plane's validation locally
+	_, err = jobs.NewGroup(subs, "", a.Now()) // run the control plane's validation locally
 	return subs, all, err
 }
 

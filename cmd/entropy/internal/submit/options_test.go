@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -103,7 +104,7 @@ func TestChanged(t *testing.T) {
 		"--payload 2":       func(s *entropy.JobSpec) { s.Payload = []byte("2") },
 		"--notify-on fail":  func(s *entropy.JobSpec) { s.NotifyOn = "fail" },
 		"--time 1:00:00":    func(s *entropy.JobSpec) { s.RunTimeout = entropy.Duration(time.Hour) },
-		"--key k":           func(s *entropy.JobSpec) { s.ConcurrencyKey, s.Disconnect.Worker = "k", entropy.DisconnectStop },
+		"--key k":           func(s *entropy.JobSpec) { s.ConcurrencyKey, s.Disconnect.Worker = "k", jobs.DisconnectStop },
 		"--priority 101":    nil,
 		"--grace -1s":       nil,
 		"--lost-timeout 1m": nil,

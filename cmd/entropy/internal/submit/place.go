@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
@@ -60,12 +61,12 @@ func CurrentDir() (string, error) {
 func WorkerPath(local string) string { return dirid.WorkerPath(local) }
 
 // Probe asks the workers that could take a job whether they share its directory.
-func (p *Placement) Probe(ctx context.Context, spec *entropy.JobSpec) (report entropy.DirectoryReport, err error) {
+func (p *Placement) Probe(ctx context.Context, spec *entropy.JobSpec) (report jobs.DirectoryReport, err error) {
 	service, err := p.App.Connect()
 	if err != nil {
 		return report, err
 	}
-	question := entropy.DirectoryProbe{Dir: p.Dir, Needs: spec.Needs(), Nodes: p.Nodes, Exclude: p.Exclude}
+	question := jobs.DirectoryProbe{Dir: p.Dir, Needs: spec.Needs(), Nodes: p.Nodes, Exclude: p.Exclude}
 	if p.Copy && spec.Batch != nil {
 		question.Dir.Inode = 0 // sbatch needs only the reply's cluster settings
 	}
@@ -77,12 +78,12 @@ func (p *Placement) Probe(ctx context.Context, spec *entropy.JobSpec) (report en
 			}
 		}
 	}
-	return cli.Patiently(ctx, p.App, func() (entropy.DirectoryReport, error) { return service.ProbeDirectory(ctx, question) })
+	return cli.Patiently(ctx, p.App, func() (jobs.DirectoryReport, error) { return service.ProbeDirectory(ctx, question) })
 }
 
 // Decide places the job by the workers' answers, and tells the user.
-func (p *Placement) Decide(report entropy.DirectoryReport) error {
-	others := slices.DeleteFunc(slices.Clone(report.Workers), func(w entropy.DirectoryAccess) bool { return w.Problem == "" })
+func (p *Placement) Decide(report jobs.DirectoryReport) error {
+	others := slices.DeleteFunc(slices.Clone(report.Workers), func(w jobs.DirectoryAccess) bool { return w.Problem == "" })
 	switch sharing := len(report.Workers) - len(others); {
 	case p.Copy:
 		return p.Ship(p.Why)
@@ -102,7 +103,7 @@ func (p *Placement) Decide(report entropy.DirectoryReport) error {
 }
 
 // share runs the job in the directory, excluding the workers that will never be able to access it.
-func (p *Placement) share(sharing int, others []entropy.DirectoryAccess) {
+func (p *Placement) share(sharing int, others []jobs.DirectoryAccess) {
 	for _, w := range others {
 		if !w.Temporary {
 			p.Exclude = append(p.Exclude, w.Worker)

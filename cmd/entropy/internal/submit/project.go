@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/recipe"
@@ -204,7 +205,7 @@ func PathBelow(dir, file string) string {
 // file exists in the local project directory, which means that it was excluded, for example by .entropyignore.
 func (files Files) checkExcluded(name string) error {
 	i := slices.IndexFunc(files, func(f inputFile) bool { return f.project })
-	if i < 0 || !entropy.LocalPath(path.Clean(name)) {
+	if i < 0 || !jobs.LocalPath(path.Clean(name)) {
 		return nil
 	}
 	if _, err := os.Lstat(filepath.Join(files[i].local, name)); err == nil {
@@ -325,7 +326,7 @@ func nameResultDirs(ctx context.Context, a *cli.App, after []entropy.Dependency)
 		if err != nil {
 			return err
 		}
-		if d.Into = j.Spec.Name; !entropy.LocalPath(d.Into) || strings.Contains(d.Into, "/") {
+		if d.Into = j.Spec.Name; !jobs.LocalPath(d.Into) || strings.Contains(d.Into, "/") {
 			d.Into = defaultResults
 		}
 		where := d.Into + "/"

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
@@ -41,7 +42,7 @@ func translate(o slurm.Options, now time.Time) (*translation, error) {
 	t := &translation{options: o, Shape: shape}
 	if shape.Nodes > 1 { // Slurm runs the script on the first node
 		t.add("nodes", strconv.Itoa(shape.Nodes))
-		t.add("launch", entropy.LaunchFirst)
+		t.add("launch", jobs.LaunchFirst)
 	}
 	t.add("name", o["job-name"])
 	queue, others, _ := strings.Cut(o["partition"], ",")
@@ -72,11 +73,11 @@ func (t *translation) place() error {
 		t.add("worker", hosts[0])
 	case len(hosts) <= t.Shape.Nodes:
 		for rank, host := range hosts {
-			t.add("member", fmt.Sprintf("%d: --require %s=%s", rank, entropy.LabelWorker, host))
+			t.add("member", fmt.Sprintf("%d: --require %s=%s", rank, jobs.LabelWorker, host))
 		}
 	default:
 		for _, host := range hosts {
-			t.AnyOf = append(t.AnyOf, entropy.Need{Require: map[string]string{entropy.LabelWorker: host}})
+			t.AnyOf = append(t.AnyOf, entropy.Need{Require: map[string]string{jobs.LabelWorker: host}})
 		}
 	}
 	constraint := strings.Trim(t.options["constraint"], "[]")
@@ -170,7 +171,7 @@ func (t *translation) dependencies() error {
 		if !typed {
 			kind, ids = "afterany", part
 		}
-		suffix, known := map[string]string{"afterok": "", "aftercorr": "", "afterany": ":" + entropy.OnEnd, "afternotok": ":" + entropy.OnFailure}[kind]
+		suffix, known := map[string]string{"afterok": "", "aftercorr": "", "afterany": ":" + jobs.OnEnd, "afternotok": ":" + jobs.OnFailure}[kind]
 		switch {
 		case list == "" || part == singleton:
 			continue
@@ -200,7 +201,7 @@ func (t *translation) priority() error {
 		if err != nil {
 			return fmt.Errorf("invalid --%s %.80q: write a number", o.name, t.options[o.name])
 		}
-		t.add("priority", strconv.Itoa(max(entropy.MinPriority, min(entropy.MaxPriority, o.sign*n))))
+		t.add("priority", strconv.Itoa(max(jobs.MinPriority, min(jobs.MaxPriority, o.sign*n))))
 	}
 	return nil
 }

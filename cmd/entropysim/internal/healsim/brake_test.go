@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/analysis/peers"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -46,7 +49,7 @@ func TestNoWorkerIsTakenFromAUserWhoDidNotFailOnIt(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
 	w, wronged := HealthyLab(1, testenv.Count(20, 1000))
-	if wronged > 0 || w.Named(entropy.ChannelFailing) == nil || w.Count(entropy.ChannelFast) > 0 {
+	if wronged > 0 || w.Named(entropy.ChannelFailing) == nil || w.Count(analysis.ChannelFast) > 0 {
 		t.Errorf("%d wrong brakes, alarms %v", wronged, w.Alarms)
 	}
 }
@@ -85,7 +88,7 @@ func TestOtherWorkNeitherHidesABlackHoleNorWaitsForIt(t *testing.T) {
 	eaten := 0
 	w := trio.World(true, 1, onBad(Fate{Fails: true}, &eaten))
 	for i := range 300 {
-		c := [...]entropy.Submit{{Spec: once}, {Spec: withAttempts("true", 1)}, {Spec: withAttempts("true", 1), Principal: person("bob")}}[i%3]
+		c := [...]jobs.Submit{{Spec: once}, {Spec: withAttempts("true", 1)}, {Spec: withAttempts("true", 1), Principal: person("bob")}}[i%3]
 		w.Submit(entropy.JobID(fmt.Sprintf("j%03d", i)), c)
 	}
 	if w.Rest(5 * time.Minute); eaten > budget || len(w.jobs) != 100-eaten || w.Named(entropy.ChannelFailing) == nil {
@@ -118,7 +121,7 @@ func TestABrakeNeedsNoWorkingPeer(t *testing.T) {
 				x.Unfit = "full"
 			}
 			w.setWorker(x)
-			w.SubmitArray("", entropy.JobSpec{Name: "long", Tenant: "other", Require: map[string]string{entropy.LabelWorker: string(id)}}, 2)
+			w.SubmitArray("", entropy.JobSpec{Name: "long", Tenant: "other", Require: map[string]string{jobs.LabelWorker: string(id)}}, 2)
 		}
 		w.Rest(time.Second)
 		w.SubmitArray("", once, 100)
@@ -153,10 +156,10 @@ func TestParentsThatFailWithTheirChildrenHideNothing(t *testing.T) {
 	for i := range 10 {
 		parent, spec := entropy.JobID(fmt.Sprint("p", i)), once
 		spec.Require = map[string]string{"bad": "true"}
-		w.Submit(parent+"-child", entropy.Submit{Spec: spec, Lineage: &entropy.Lineage{Parent: parent}})
+		w.Submit(parent+"-child", jobs.Submit{Spec: spec, Lineage: &jobs.Lineage{Parent: parent}})
 		w.Finish()
 		spec.Require = map[string]string{"bad": "false"}
-		w.Submit(parent, entropy.Submit{Spec: spec})
+		w.Submit(parent, jobs.Submit{Spec: spec})
 		w.Finish()
 	}
 	if b := w.monitor.Brakes().Brakes; len(b) != 1 || b[0].Worker != Bad || b[0].Failures != 10 {
@@ -169,8 +172,8 @@ func TestDailySchedulesAreNoProbesWhileASoundWorkerIsIdle(t *testing.T) {
 	for i := range 7 * 12 {
 		name := fmt.Sprint("s", i%12)
 		spec := withAttempts(name, 1)
-		spec.Labels = map[string]string{entropy.LabelSchedule: name}
-		w.Submit(entropy.JobID(fmt.Sprint("j", i)), entropy.Submit{Spec: spec, Principal: "schedule:" + name})
+		spec.Labels = map[string]string{schedules.LabelSchedule: name}
+		w.Submit(entropy.JobID(fmt.Sprint("j", i)), jobs.Submit{Spec: spec, Principal: "schedule:" + name})
 		w.Rest(2 * time.Hour)
 	}
 	if _, failed := w.Finish(); failed != 3 || len(w.Alarms) != 1 {
@@ -187,7 +190,7 @@ func TestAQuarantineEndsWhenTheJobsFailEverywhere(t *testing.T) {
 			*f = Fate{Fails: true}
 		}
 	})
-	if w.Batch(once, 100); w.Applied[entropy.CommandQuarantineForTenant] != 1 || len(w.Worker(Bad).Restrictions)+len(w.monitor.Alarms()) > 0 {
+	if w.Batch(once, 100); w.Applied[analysis.CommandQuarantineForTenant] != 1 || len(w.Worker(Bad).Restrictions)+len(w.monitor.Alarms()) > 0 {
 		t.Errorf("applied %v, restrictions %v, alarms %v", w.Applied, w.Worker(Bad).Restrictions, w.monitor.Alarms())
 	}
 }
@@ -225,7 +228,7 @@ func TestAFalselyFastWorkerIsNamedAndHarmsNoOther(t *testing.T) {
 		for range 10 {
 			w.Batch(entropy.JobSpec{Name: "sweep", RestartStuck: true}, 200)
 		}
-		if len(w.Alarms) != 1 || w.Named(entropy.ChannelFast) == nil || len(w.Applied) > 0 {
+		if len(w.Alarms) != 1 || w.Named(analysis.ChannelFast) == nil || len(w.Applied) > 0 {
 			t.Errorf("jobs of %s: alarms %v, applied %v", usual, w.Alarms, w.Applied)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 )
 
 // Bad is the faulty worker.
@@ -112,7 +113,7 @@ func hash(id entropy.JobID) uint32 {
 // there is none.
 func (w *World) Named(channel string) *Alarm {
 	for i := range w.Alarms {
-		if a := &w.Alarms[i]; a.Channel == channel && a.Entity == entropy.Entity(entropy.KindWorker, string(Bad)) {
+		if a := &w.Alarms[i]; a.Channel == channel && a.Entity == core.Entity(core.KindWorker, string(Bad)) {
 			return a
 		}
 	}

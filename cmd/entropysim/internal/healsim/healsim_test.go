@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -26,7 +28,7 @@ func TestAFailingWorkerCostsNoJobAndReturnsByItself(t *testing.T) {
 			t.Fatalf("%d jobs failed, and the batch took %s against %s", failed, took, without)
 		}
 		w.RunFor(Sweep, 40*fl.Usual)
-		r := w.Worker(Bad).Restricted(entropy.RestrictQuarantined, entropy.DefaultTenant)
+		r := w.Worker(Bad).Restricted(jobs.RestrictQuarantined, jobs.DefaultTenant)
 		if r == nil || r.Pause.D() < 2*time.Minute || w.Refunds == 0 || len(w.Alarms) != 1 {
 			t.Fatalf("restriction %+v, %d refunds, alarms %v", r, w.Refunds, w.Alarms)
 		}
@@ -68,7 +70,7 @@ func TestAWorkerThatFailsJobsWithoutRetriesIsNamed(t *testing.T) {
 	for range 30 {
 		w.Batch(entropy.JobSpec{Name: "ci", Retry: entropy.RetryPolicy{NoRetry: true}}, 6)
 	}
-	if w.Applied[entropy.CommandQuarantineForTenant] != 1 || w.Refunds > 0 {
+	if w.Applied[analysis.CommandQuarantineForTenant] != 1 || w.Refunds > 0 {
 		t.Fatalf("applied %v, %d refunds", w.Applied, w.Refunds)
 	}
 }
@@ -108,8 +110,8 @@ func TestHungAttemptsAreRestartedOnlyIfAllowed(t *testing.T) {
 			for w.Hung < 3 {
 				w.Batch(entropy.JobSpec{Name: "sweep", RestartStuck: allowed}, Members)
 			}
-			if w.Count(entropy.ChannelStuck) != w.Hung || allowed && len(w.Restarted) != w.Hung || !allowed && len(w.Restarted) > 0 {
-				t.Fatalf("%d hung, %d alarms, %d restarted", w.Hung, w.Count(entropy.ChannelStuck), len(w.Restarted))
+			if w.Count(analysis.ChannelStuck) != w.Hung || allowed && len(w.Restarted) != w.Hung || !allowed && len(w.Restarted) > 0 {
+				t.Fatalf("%d hung, %d alarms, %d restarted", w.Hung, w.Count(analysis.ChannelStuck), len(w.Restarted))
 			}
 			for _, d := range w.Restarted {
 				if d > 5*fl.Usual {
@@ -126,7 +128,7 @@ func TestAJobThatIsMerelyLongFinishes(t *testing.T) {
 			f.Takes = time.Hour
 		}
 	})
-	if _, failed := w.Batch(entropy.JobSpec{RestartStuck: true}, Members); failed > 0 || len(w.Restarted) != entropy.MaxStuckRestarts {
+	if _, failed := w.Batch(entropy.JobSpec{RestartStuck: true}, Members); failed > 0 || len(w.Restarted) != jobs.MaxStuckRestarts {
 		t.Fatalf("%d failed, restarts after %v", failed, w.Restarted)
 	}
 }
@@ -151,7 +153,7 @@ func TestAtMostAThirdOfTheFleetIsQuarantined(t *testing.T) {
 	for range 10 {
 		w.Batch(entropy.JobSpec{Name: "sweep", Retry: entropy.RetryPolicy{MaxAttempts: 5}}, Members)
 	}
-	if w.Applied[entropy.CommandQuarantineForTenant] != 2 || w.Refused != 2 {
+	if w.Applied[analysis.CommandQuarantineForTenant] != 2 || w.Refused != 2 {
 		t.Fatalf("applied %v, refused %d, alarms %v", w.Applied, w.Refused, w.Alarms)
 	}
 }

@@ -6,16 +6,18 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 )
 
 // trio is three workers with jobs of ten minutes.
 var trio = Fleet{3, 10 * time.Minute}
 
-var oneGPU = entropy.Resources{entropy.ResourceGPU: entropy.Unit}
+var oneGPU = entropy.Resources{jobs.ResourceGPU: entropy.Unit}
 
 func person(name string) string {
-	return entropy.Principal{Role: entropy.RolePerson, Name: name}.String()
+	return core.Principal{Role: core.RolePerson, Name: name}.String()
 }
 
 func withAttempts(name string, attempts int) entropy.JobSpec {
@@ -25,15 +27,15 @@ func withAttempts(name string, attempts int) entropy.JobSpec {
 // BlackHole returns how many of 1,000 jobs fail if one of three workers fails every job immediately. The jobs form one
 // array or, if the "named" argument is set, are separate jobs with distinct names.
 func BlackHole(seed uint64, slots, attempts int, named bool) int {
-	const jobs = 1000
+	const jobCount = 1000
 	conf := trio.Config(true, seed, Failing(1))
 	conf.Slots, conf.Tick = slots, 20*time.Second
 	w := New(conf)
 	if !named {
-		w.SubmitArray("", withAttempts("sweep", attempts), jobs)
+		w.SubmitArray("", withAttempts("sweep", attempts), jobCount)
 	}
-	for i := 0; named && i < jobs; i++ {
-		w.Submit(entropy.JobID(fmt.Sprint("j", i)), entropy.Submit{Spec: withAttempts(fmt.Sprint("n", i), attempts)})
+	for i := 0; named && i < jobCount; i++ {
+		w.Submit(entropy.JobID(fmt.Sprint("j", i)), jobs.Submit{Spec: withAttempts(fmt.Sprint("n", i), attempts)})
 	}
 	_, failed := w.Finish()
 	return failed
@@ -76,7 +78,7 @@ func HealthyLab(seed uint64, days int) (w *World, wronged int) {
 				wronged++
 			}
 		}
-		if w.Worker(worker).Restricted(entropy.RestrictQuarantined, entropy.DefaultTenant) != nil &&
+		if w.Worker(worker).Restricted(jobs.RestrictQuarantined, jobs.DefaultTenant) != nil &&
 			!slices.ContainsFunc(brakes, func(b brake.Brake) bool { return b.Worker == worker && b.Quarantined }) { // this quarantine blocks all users
 			wronged++
 		}

@@ -15,6 +15,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
 	"github.com/entropy-fabric/entropy/actors/analyzer/rule"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/peers"
 	"github.com/entropy-fabric/entropy/internal/minheap"
 )
@@ -65,7 +68,7 @@ type World struct {
 	seq      int
 	jobs     map[entropy.JobID]*entropy.Job
 	failed   int
-	workers  map[entropy.WorkerID]*entropy.Worker
+	workers  map[entropy.WorkerID]*jobs.Worker
 	claims   []entropy.WorkerID // workers in the order in which they ask for jobs
 	plan     *planner.Planner
 	monitor  *peers.Monitor
@@ -88,7 +91,7 @@ func New(conf Config) *World {
 	set, err := rule.Parse(rule.Standard())
 	must(err)
 	w := &World{Config: conf, Rand: rand.New(rand.NewPCG(conf.Seed, 38)), Applied: map[string]int{}, Attempts: map[entropy.WorkerID]int{}, now: epoch,
-		jobs: map[entropy.JobID]*entropy.Job{}, workers: map[entropy.WorkerID]*entropy.Worker{}, plan: planner.New(new(entropy.Policy), epoch),
+		jobs: map[entropy.JobID]*entropy.Job{}, workers: map[entropy.WorkerID]*jobs.Worker{}, plan: planner.New(new(entropy.Policy), epoch),
 		monitor: peers.New(), rules: rule.New(set)}
 	w.rules.SuggestRemedies(!conf.Remedies)
 	w.monitor.SetAdvisory(!conf.Remedies)
@@ -99,8 +102,8 @@ func New(conf Config) *World {
 	for _, i := range w.Rand.Perm(conf.Workers) {
 		id := entropy.WorkerID(fmt.Sprint("w", i))
 		w.claims = append(w.claims, id)
-		w.setWorker(&entropy.Worker{ID: id, State: entropy.WorkerAlive, Slots: cmp.Or(conf.Slots, 2),
-			Resources: entropy.Resources{entropy.ResourceGPU: entropy.Amount(conf.GPUs) * entropy.Unit}})
+		w.setWorker(&jobs.Worker{ID: id, State: jobs.WorkerAlive, Slots: cmp.Or(conf.Slots, 2),
+			Resources: entropy.Resources{jobs.ResourceGPU: entropy.Amount(conf.GPUs) * entropy.Unit}})
 	}
 	w.tick()
 	return w
@@ -117,7 +120,7 @@ func must(err error) {
 func (w *World) Elapsed() time.Duration { return w.now.Sub(epoch) }
 
 // Worker returns a worker as it is now.
-func (w *World) Worker(id entropy.WorkerID) *entropy.Worker { return w.workers[id] }
+func (w *World) Worker(id entropy.WorkerID) *jobs.Worker { return w.workers[id] }
 
 // Anomalies returns the analyzer's alarms.
 func (w *World) Anomalies() []entropy.Deviation {
@@ -136,12 +139,12 @@ func (w *World) SubmitArray(principal string, spec entropy.JobSpec, members int)
 	array := entropy.JobID(fmt.Sprint("a", w.seq))
 	for i := range members {
 		spec.Array = &entropy.ArrayMember{Of: array, Index: i}
-		w.Submit(entropy.JobID(fmt.Sprintf("%s.%04d", array, i)), entropy.Submit{Spec: spec, Principal: principal})
+		w.Submit(entropy.JobID(fmt.Sprintf("%s.%04d", array, i)), jobs.Submit{Spec: spec, Principal: principal})
 	}
 }
 
 // Submit submits one job.
-func (w *World) Submit(id entropy.JobID, c entropy.Submit) {
+func (w *World) Submit(id entropy.JobID, c jobs.Submit) {
 	c.Spec.Command, c.SpecHash = []string{"simulated"}, "simulated"
 	w.numbered++
 	w.jobs[id], c.Number = &entropy.Job{ID: id}, w.numbered
@@ -184,14 +187,14 @@ func (w *World) tick() {
 	w.after(w.Tick, w.tick)
 }
 
-func (w *World) setWorker(x *entropy.Worker) {
+func (w *World) setWorker(x *jobs.Worker) {
 	w.workers[x.ID] = x
 	w.plan.SetWorker(x)
 	w.monitor.Worker(x, w.now)
 }
 
 // command applies a command to a job's state machine, and passes the resulting change to the other components.
-func (w *World) command(id entropy.JobID, c entropy.JobCommand) error {
+func (w *World) command(id entropy.JobID, c jobs.JobCommand) error {
 	j := w.jobs[id]
 	if j == nil {
 		return entropy.Errorf(entropy.CodeConflict, "job %s has ended", id)
@@ -215,19 +218,19 @@ func (w *World) command(id entropy.JobID, c entropy.JobCommand) error {
 	if j.State.Terminal() {
 		delete(w.jobs, id)
 	} else if j.State == entropy.Retrying {
-		w.after(j.WakeAt().Sub(w.now), func() { _ = w.command(id, entropy.Wake{}) }) // may fail: if RefundFailure excused the attempt, the job has two timers
+		w.after(j.WakeAt().Sub(w.now), func() { _ = w.command(id, jobs.Wake{}) }) // may fail: if RefundFailure excused the attempt, the job has two timers
 	}
 	return nil
 }
 
-func (w *World) observe(id entropy.JobID, event *entropy.JobEvent) {
+func (w *World) observe(id entropy.JobID, event *jobs.JobEvent) {
 	if event.Type == entropy.JobRefunded {
 		w.Refunds++
 	}
 	if w.offline != nil {
 		e, err := event.Envelope()
 		must(err)
-		e.EntityID = entropy.Entity(entropy.KindJob, string(id))
+		e.EntityID = core.Entity(entropy.KindJob, string(id))
 		w.offline.TakeOwn(&e)
 	}
 }
@@ -253,19 +256,19 @@ func (w *World) match() {
 func (w *World) start(choice planner.Choice, worker entropy.WorkerID) {
 	id := choice.ID
 	assignment := entropy.AssignmentID(fmt.Sprint(id, "-", w.jobs[id].Attempt))
-	must(w.command(id, entropy.Assign{AssignmentID: assignment, WorkerID: worker, Incarnation: 1, TTL: time.Minute,
+	must(w.command(id, jobs.Assign{AssignmentID: assignment, WorkerID: worker, Incarnation: 1, TTL: time.Minute,
 		Resources: choice.Resources, GPUs: choice.GPUs}))
 	w.after(startDelay/2+time.Duration(w.Rand.Int64N(int64(startDelay))), func() {
 		fate := w.Fate(w, w.jobs[id], worker)
 		if fate.Refuses {
 			w.Attempts[worker]++
-			must(w.command(id, entropy.GiveBack{AssignmentID: assignment, WorkerID: worker, Cause: entropy.CauseTransient, Message: "cannot start it"}))
+			must(w.command(id, jobs.GiveBack{AssignmentID: assignment, WorkerID: worker, Cause: jobs.CauseTransient, Message: "cannot start it"}))
 			return
 		}
-		must(w.command(id, entropy.Ack{AssignmentID: assignment, WorkerID: worker}))
-		c := entropy.Completion{JobID: id, AssignmentID: assignment, Outcome: entropy.OutcomeSucceeded}
+		must(w.command(id, jobs.Ack{AssignmentID: assignment, WorkerID: worker}))
+		c := jobs.Completion{JobID: id, AssignmentID: assignment, Outcome: jobs.OutcomeSucceeded}
 		if fate.Fails || fate.Hangs {
-			c.Outcome, c.Reason = entropy.OutcomeFailed, entropy.ReasonExit
+			c.Outcome, c.Reason = jobs.OutcomeFailed, entropy.ReasonExit
 		}
 		if fate.Raises {
 			c.Artifacts = []entropy.Artifact{{Name: "entropy-raised"}}
@@ -277,10 +280,10 @@ func (w *World) start(choice planner.Choice, worker entropy.WorkerID) {
 	})
 }
 
-func (w *World) complete(c entropy.Completion, worker entropy.WorkerID) {
+func (w *World) complete(c jobs.Completion, worker entropy.WorkerID) {
 	if j := w.jobs[c.JobID]; j != nil && j.Holds(c.AssignmentID) {
 		w.Attempts[worker]++
-		must(w.command(c.JobID, entropy.Complete{Completion: c, WorkerID: worker}))
+		must(w.command(c.JobID, jobs.Complete{Completion: c, WorkerID: worker}))
 	}
 }
 
@@ -294,11 +297,11 @@ func (w *World) react() {
 			w.restrict(c.Worker, c.Restriction, false)
 		}
 		for _, r := range out.Refunds {
-			_ = w.command(r.Job, entropy.RefundFailure{AssignmentID: r.Assignment}) // the job may have ended
+			_ = w.command(r.Job, jobs.RefundFailure{AssignmentID: r.Assignment}) // the job may have ended
 		}
 		for _, e := range out.Events {
-			var d entropy.DeviationAttrs
-			if must(json.Unmarshal(e.Attrs, &d)); e.Type == entropy.EntropyDeviation && d.Repeats == 0 {
+			var d analysis.DeviationAttrs
+			if must(json.Unmarshal(e.Attrs, &d)); e.Type == analysis.EntropyDeviation && d.Repeats == 0 {
 				w.Alarms = append(w.Alarms, Alarm{d.Channel, e.EntityID, d.Why[0], w.Attempts[entropy.WorkerID(e.Tags["worker"])]})
 			}
 			for _, o := range w.rules.Apply(rule.Row{At: w.now, Event: e}, true) {
@@ -326,18 +329,18 @@ func (w *World) execute(s *entropy.Suggestion) {
 		Assignment entropy.AssignmentID `json:"assignment_id"`
 	}
 	must(json.Unmarshal(s.Args, &args))
-	if s.Command == entropy.CommandRestartStuck {
-		if w.command(args.Job, entropy.RestartStuck{AssignmentID: args.Assignment}) == nil {
+	if s.Command == analysis.CommandRestartStuck {
+		if w.command(args.Job, jobs.RestartStuck{AssignmentID: args.Assignment}) == nil {
 			t := w.jobs[args.Job].LastAttempt()
 			w.Applied[s.Command]++
 			w.Restarted = append(w.Restarted, w.now.Sub(*t.StartedAt))
-			w.complete(entropy.Completion{JobID: args.Job, AssignmentID: args.Assignment, Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonPreempt}, t.WorkerID)
+			w.complete(jobs.Completion{JobID: args.Job, AssignmentID: args.Assignment, Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonPreempt}, t.WorkerID)
 		}
 		return
 	}
-	kind := entropy.RestrictQuarantined
-	if s.Command == entropy.CommandMarkSlow {
-		kind = entropy.RestrictSlow
+	kind := jobs.RestrictQuarantined
+	if s.Command == analysis.CommandMarkSlow {
+		kind = jobs.RestrictSlow
 	}
 	r, err := w.monitor.Remedy(args.Worker, args.Tenant, kind, w.now)
 	if err != nil {
