@@ -75,21 +75,23 @@ while True: s.accept()[0].sendall(b"forwarded\n")'`)
 func TestUnitsUpgradeUnderAJob(t *testing.T) {
 	testenv.Release(t, "systemd")
 	l := newLab(t, "container")
-	old, tree := program.Previous(t, "fcf6d0ad"), t.TempDir()
+	old, tree := program.Previous(t), program.Source(t, "deploy")
 	// dpkg prompts if both the user and the new release have changed a configuration file.
-	shell(t, "..", `git archive fcf6d0ad deploy | tar -x -C $tree; echo '# Old wording.' >>$tree/deploy/package/worker.env`, "tree="+tree)
+	shell(t, "..", `echo '# Old wording.' >>$tree/deploy/package/worker.env`, "tree="+tree)
 	m := l.boot("1", release(t, "0", tree, old), current(t))
 	m.run("sudo sh 0/install.sh >/dev/null; sudo systemctl enable --now entropy-control")
 	m.until("sudo entropy status")
-	m.run(`echo 'OPTIONS=--slots 3 --label room=b12' | sudo tee -a /etc/entropy/worker.env
+	// Installations from before 0.4.0 have no RUN_AS setting, and root owns the files of their backups.
+	m.run(`echo 'OPTIONS=--slots 3 --label room=b12' | sudo tee -a /etc/entropy/worker.env; sudo sed -i /^RUN_AS=/d /etc/entropy/worker.env
 		sudo cp /var/lib/entropy/worker.token /etc/entropy; sudo systemctl enable --now entropy-worker
 		sudo install -d -o entropy /var/backups/entropy; sudo entropy backup --to /var/backups/entropy
+		sudo find /var/backups/entropy -mindepth 1 -exec chown root: {} +
 		sudo entropy submit --name long -- ` + waitingJob)
 	m.until("sudo entropy logs long | grep begun")
 	m.run(installPackage + `for u in control worker; do sudo cmp /usr/bin/entropy /proc/$(systemctl show -P MainPID entropy-$u)/exe; done`)
 	m.run(l.find(m.run("sudo entropy backup --to /var/backups/entropy"), `run: (sudo chown .*)`))
 	m.run("sudo -u entropy entropy backup --data /var/lib/entropy")
-	m.run("sudo entropy worker doctor | cat", "supervisor of an earlier release")
+	m.run("sudo entropy worker doctor | cat", "supervisor of release")
 	m.fails("entropy jobs", "entropy-control is running")
 
 	m.run("echo 'OPTIONS=--listen 0.0.0.0:7600' | sudo tee /etc/entropy/control.env; sudo systemctl restart entropy-control")

@@ -1,7 +1,6 @@
 package fabric_test
 
 import (
-	"cmp"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -13,31 +12,17 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// proves P-4 (upgrades): a worker of each earlier release works with the current control plane, and the current worker
-// with a control plane of each earlier release. In each combination, jobs deliver their output and artifacts, and a
-// running job can be canceled.
-func TestReleaseBefore(t *testing.T) {
+// proves P-4 (upgrades): a worker of the previous release works with the current control plane. Its jobs deliver their output and
+// artifacts, and a running job can be canceled.
+func TestWorkerOfThePreviousRelease(t *testing.T) {
 	testenv.Release(t, "upgrades")
 	t.Parallel()
-	for _, commit := range program.Releases {
-		for _, old := range []string{"worker", "control"} {
-			t.Run(old+" of "+commit, func(t *testing.T) {
-				t.Parallel()
-				with := map[string]string{old: program.Previous(t, commit)}
-				runMixed(t, cmp.Or(with["control"], program.Entropy(t)), cmp.Or(with["worker"], program.Entropy(t)))
-			})
-		}
-	}
-}
-
-// runMixed runs jobs with a control plane and a worker from different binaries.
-func runMixed(t *testing.T, controlProgram, workerProgram string) {
 	dir := t.TempDir()
 	data := filepath.Join(dir, "control")
-	control := testbed.Start(t, exec.Command(controlProgram, "control", "--data", data, "--listen", "127.0.0.1:0",
+	control := testbed.Start(t, exec.Command(program.Entropy(t), "control", "--data", data, "--listen", "127.0.0.1:0",
 		"--no-gossip", "--no-bus", "--no-discovery"))
 	url := control.URL()
-	testbed.Start(t, exec.Command(workerProgram, "worker", "--server", url, "--data", filepath.Join(dir, "worker"),
+	testbed.Start(t, exec.Command(program.Previous(t), "worker", "--server", url, "--data", filepath.Join(dir, "worker"),
 		"--token-file", filepath.Join(data, fabric.WorkerTokenFile), "--name", "w", "--slots", "4", "--no-gossip", "--no-discovery"))
 	l := &lab{t: t, dir: dir, url: url}
 	c := l.client()

@@ -13,7 +13,7 @@
 //	gate -moved NAME BYTES          check that at most BYTES have crossed the relay since the last check
 //	port NAME                       set $NAME to a reserved loopback port
 //	program PATH                    require an outside program
-//	release COMMIT                  require bin/entropy-COMMIT
+//	release COMMIT                  require bin/entropy-COMMIT; only the previous release is available
 //	typed [ANSWER...] -- COMMAND... run a command at a terminal, and answer its prompts; stdout is the screen
 //	quick                           put the script in the quick tier; the default is the integration tier
 //	subject NAME                    put the script in a subject of the release tier
@@ -146,8 +146,8 @@ type testKey struct{}
 
 func release(ts *testscript.TestScript, negated bool, args []string) {
 	t, ok := ts.Value(testKey{}).(testing.TB)
-	if negated || len(args) != 1 || !ok {
-		ts.Fatalf("usage: release COMMIT")
+	if negated || len(args) != 1 || args[0] != program.PreviousCommit || !ok {
+		ts.Fatalf("usage: release %s", program.PreviousCommit)
 	}
 	if _, err := os.Stat(filepath.Join(stage, "bin", "entropy-"+args[0])); err != nil {
 		testenv.Missing(t, "%v", program.ErrNoHistory)

@@ -105,7 +105,7 @@ func fillStage(dir string) error {
 			files[filepath.Base(name)] = name
 		}
 	}
-	if err := errors.Join(addReleases(files), addExamples(dir)); err != nil {
+	if err := errors.Join(addPrevious(files), addExamples(dir)); err != nil {
 		return err
 	}
 	for _, name := range []string{"uv", "../bin/tools/uv/bin/uv"} { // the second is from scripts/install-test-tools
@@ -130,30 +130,26 @@ func fillStage(dir string) error {
 	return nil
 }
 
-// addReleases adds to files the binaries of the earlier releases that the selected scripts require.
-func addReleases(files map[string]string) error {
-	var scripts []byte
+// addPrevious adds the previous release's binary to files, if a selected script requires it.
+func addPrevious(files map[string]string) error {
 	for name, from := range files {
-		if name, ok := strings.CutSuffix(name, ".txtar"); ok {
-			script, err := os.ReadFile(from)
-			if err != nil {
-				return err
-			}
-			if mayRun(name, script) {
-				scripts = append(scripts, script...)
-			}
-		}
-	}
-	for _, commit := range program.Releases {
-		if !strings.Contains(string(scripts), "\nrelease "+commit) {
+		name, ok := strings.CutSuffix(name, ".txtar")
+		if !ok {
 			continue
 		}
-		file, err := program.OfRelease(commit)
-		if err == nil {
-			files["bin/entropy-"+commit] = file
-		} else if !errors.Is(err, program.ErrNoHistory) { // the script's release command reports ErrNoHistory
+		script, err := os.ReadFile(from)
+		if err != nil {
 			return err
 		}
+		if !mayRun(name, script) || !strings.Contains(string(script), "\nrelease ") {
+			continue
+		}
+		file, err := program.PreviousPath()
+		if errors.Is(err, program.ErrNoHistory) { // the script's release command reports it
+			return nil
+		}
+		files["bin/entropy-"+program.PreviousCommit] = file
+		return err
 	}
 	return nil
 }

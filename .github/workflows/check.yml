@@ -21,7 +21,7 @@ jobs:
       volumes: [/tmp, /var/tmp]
     steps:
       - uses: actions/checkout@v6
-        with: {fetch-depth: 0} # earlier releases are built from the history
+        with: {fetch-depth: 0} # the previous release is built from the history
       - uses: actions/setup-node@v6
         with: {node-version: 20}
       - uses: mamba-org/setup-micromamba@v2

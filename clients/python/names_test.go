@@ -25,7 +25,7 @@ func TestNamesInPython(t *testing.T) {
 // A control plane of 0.5.0 takes only IDs, and changes only an array's original members.
 func TestNamesWithAnOlderControlPlane(t *testing.T) {
 	t.Parallel()
-	c, front := namecases.Start(t, program.Previous(t, "21996191")), nameFront(t)
+	c, front := namecases.Start(t, program.Previous(t)), nameFront(t)
 	c.Sh("export ENTROPY_TOKEN_FILE=ann.token; entropy submit --id a --array 0-1 --require never=true -- true && entropy cancel a.1 && entropy retry a.1")
 	c.Sh("export ENTROPY_TOKEN_FILE=ann.token; entropy submit --id b --array 0-1 --max-attempts 1 -- false; entropy wait b; entropy retry b --require never=true")
 	for _, x := range [][4]string{

@@ -50,10 +50,10 @@ func amend(t *testing.T, commit, source string) {
 // The client of each release passes that release's tests against today's server.
 func TestEarlierClients(t *testing.T) {
 	testenv.Release(t, "upgrades")
-	for _, commit := range program.Releases[1:] { // the first had no Python client
+	for _, commit := range []string{program.PreviousCommit} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
-			source := filepath.Join(program.Source(t, commit, "clients/python", "docs"), "clients", "python")
+			source := filepath.Join(program.Source(t, "clients/python", "docs"), "clients", "python")
 			amend(t, commit, source)
 			python := interpreter(t)
 			testInstalled(t, install(t, python, source), source)

@@ -7,7 +7,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/entropy-fabric/entropy/internal/testing/program"
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -132,31 +131,4 @@ while True: s.accept()[0].sendall(b"served\n")'`)
 		}
 	}
 	bed.Sh("entropy cancel web idle")
-}
-
-func TestUserAccountsWithAnOlderRelease(t *testing.T) {
-	testenv.Release(t, "upgrades")
-	testenv.Root(t, "run jobs as other accounts")
-	t.Parallel()
-	const uids = "--uid-range 40000-49999"
-	bed := bedWithHomes(t)
-	bed.Install("entropy", program.Previous(t, "22915cdb"))
-	control, old := bed.Control(""), bed.Worker("w1", "--run-as job")
-	bed.Sh("entropy submit --id long -- sh -c 'echo begun; exec sleep 9999'")
-	bed.Until("entropy logs long | grep begun")
-	old.Kill()
-	bed.Install("entropy", program.Entropy(t))
-	w := bed.Start("new", "entropy worker --data w1 --token-file control/worker.token --no-gossip --no-discovery --container-runtime none "+lasting+uids)
-	w.Await("needs a control plane of release 0.5.0")
-	w.Wait()
-
-	control.Stop(syscall.SIGTERM)
-	control.Restart()
-	bed.Until("entropy policy set %s", uids)
-	bed.Sh("%s policy set --no-requeue", program.Previous(t, "22915cdb")) // it does not know the range, which must stay
-	bed.Worker("w1", lasting+uids).Await("accepts no new jobs")
-	bed.Sh("entropy submit --id next -- true")
-	bed.Until("entropy explain next | grep 'w1 takes no new jobs until'")
-	bed.Sh("entropy cancel long")
-	runAs(bed, "control/admin", "", "test -O ~; echo ~ | grep entropy-homes/e-default-")
 }

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy/internal/testing/program"
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -158,27 +157,6 @@ func TestCanceledJobsKeepLateFiles(t *testing.T) {
 		l.user("rm -f out; entropy slurm fetch " + job)
 	}
 	l.expect("cat result partial", "42 21")
-}
-
-func TestShippedBesideEarlierReleases(t *testing.T) {
-	testenv.Release(t, "upgrades")
-	t.Parallel()
-	l := newShippedLab(t, testbed.Nobody)
-	l.Install("before-sbatch", program.Previous(t, "38b9197"))
-	l.Install("previous", program.Previous(t, "fcf6d0ad"))
-	l.AddHost("old").Start("old", "previous worker --name old --data old --token-file control/worker.token --limits off "+
-		"--no-gossip --no-discovery --container-runtime none").Await(`"registered"`)
-	job := l.submit("-w n1", "echo 1 >>work")
-	job = l.submit("-w old -d afterok:"+job, `echo 2 >>work; [ "$SLURM_RESTART_COUNT" ] || { scontrol requeue $SLURM_JOB_ID; exec sleep 600; }`)
-	l.finish(job)
-	job = l.submit("-w n2 -d afterok:"+job, "echo 3 >>work")
-	l.expect("previous wait "+job+" >&2; previous slurm fetch "+job+" >&2; cat work", "1 2 2 3")
-
-	l.expect("before-sbatch clone $(entropy jobs -q | head -n 1) 2>&1 | grep -c 'files would be lost'", "1")
-	l.finish(l.user("previous clone " + job))
-	if said := l.finish(l.submit("-N 2 -w n1,old", "srun true")); !strings.Contains(said, "worker old was lost, or runs an earlier release") {
-		t.Errorf("the missing files are not reported: %s", said)
-	}
 }
 
 // PyTorch Lightning saves a checkpoint and requeues its job on SIGUSR1. LIGHTNING_PYTHON must be the path of a Python

@@ -32,7 +32,7 @@ func TestNamesInTheCLI(t *testing.T) {
 	})
 	t.Run("0.5.0", func(t *testing.T) {
 		t.Parallel()
-		c := Start(t, program.Previous(t, "21996191"))
+		c := Start(t, program.Previous(t))
 		c.Exercise(c.commandLine)
 	})
 }

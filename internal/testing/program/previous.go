@@ -14,17 +14,17 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// Releases are the commits of the earlier releases, the oldest first.
-var Releases = []string{"9d1e97c", "38b9197", "fcf6d0ad", "22915cdb", "21996191"}
+// PreviousCommit is the commit of the previous release, 0.6.0. Tests run no other release: fabric/testdata has the data of older ones.
+const PreviousCommit = "0d14bba8"
 
-// ErrNoHistory means that a release cannot be built because its commit is not available.
-var ErrNoHistory = errors.New("an earlier release cannot be built without the git history; run git fetch --unshallow in a clone")
+// ErrNoHistory means that the previous release cannot be built because its commit is not available.
+var ErrNoHistory = errors.New("the previous release cannot be built without the git history; run git fetch --unshallow in a clone")
 
-// Previous returns the entropy binary of one of [Releases]. It makes the test an integration test.
-func Previous(t testing.TB, commit string) string {
+// Previous returns the entropy binary of the previous release. It makes the test an integration test.
+func Previous(t testing.TB) string {
 	t.Helper()
 	testenv.Integration(t)
-	file, err := OfRelease(commit)
+	file, err := PreviousPath()
 	if errors.Is(err, ErrNoHistory) {
 		testenv.Missing(t, "%v", err)
 	}
@@ -34,15 +34,15 @@ func Previous(t testing.TB, commit string) string {
 	return file
 }
 
-// OfRelease returns the entropy binary of a commit, built from the history of this clone and
-// kept in the user's cache for the next run.
-func OfRelease(commit string) (string, error) {
+// PreviousPath is like [Previous], but returns an error, for use in TestMain. It builds the binary from the history of this clone,
+// and keeps it in the user's cache for the next run.
+func PreviousPath() (string, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return "", err
 	}
-	file := filepath.Join(cache, "entropy-tests", "entropy-"+commit)
-	// Tests that need the same release wait for one build.
+	file := filepath.Join(cache, "entropy-tests", "entropy-"+PreviousCommit)
+	// Concurrent tests wait for one build.
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		return "", err
 	}
@@ -57,38 +57,38 @@ func OfRelease(commit string) (string, error) {
 	if _, err := os.Stat(file); err == nil {
 		return file, nil
 	}
-	tree, err := archive(commit)
+	tree, err := archive()
 	if err != nil {
 		return "", err
 	}
 	if err := buildTree(tree, file); err != nil {
-		return "", fmt.Errorf("build release %s: %w", commit, err)
+		return "", fmt.Errorf("build the previous release: %w", err)
 	}
 	return file, nil
 }
 
-// Source returns a temporary directory with the given paths of a release's source tree.
-func Source(t testing.TB, commit string, paths ...string) string {
+// Source returns a temporary directory with the given paths of the previous release's source tree.
+func Source(t testing.TB, paths ...string) string {
 	t.Helper()
-	tree, err := archive(commit, paths...)
+	tree, err := archive(paths...)
 	if err != nil {
 		testenv.Missing(t, "%v", err)
 	}
 	tar := exec.Command("tar", "-x")
 	tar.Dir, tar.Stdin = t.TempDir(), bytes.NewReader(tree)
 	if out, err := tar.CombinedOutput(); err != nil {
-		t.Fatalf("unpack release %s: %v: %s", commit, err, out)
+		t.Fatalf("unpack the previous release: %v: %s", err, out)
 	}
 	return tar.Dir
 }
 
-// archive returns a tar archive of the given paths of a commit, or of all its files.
-func archive(commit string, paths ...string) ([]byte, error) {
+// archive returns a tar archive of the given paths of the previous release, or of all its files.
+func archive(paths ...string) ([]byte, error) {
 	root, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
 	if err != nil {
 		return nil, ErrNoHistory
 	}
-	tree, err := exec.Command("git", append([]string{"-C", strings.TrimSpace(string(root)), "archive", commit}, paths...)...).Output()
+	tree, err := exec.Command("git", append([]string{"-C", strings.TrimSpace(string(root)), "archive", PreviousCommit}, paths...)...).Output()
 	if err != nil {
 		return nil, ErrNoHistory
 	}
