@@ -19,6 +19,7 @@
 //	subject NAME                    put the script in a subject of the release tier
 //
 // $PRIVATE holds the flags that keep entropy up off the default ports and off the network.
+// $STAGE/stored has the data of earlier releases from testdata/stored.
 // Outside the quick tier, $STAGE/examples is examples/actors, $STAGE/python has the Python client, and $STAGE/tools has uv.
 //
 // The scripts in soak/ download software, and run only in the soak tier.

@@ -99,6 +99,10 @@ func fillStage(dir string) error {
 	for _, name := range scripts {
 		files[name] = name
 	}
+	stored, _ := filepath.Glob("testdata/stored/*.tar.gz") // the pattern is valid
+	for _, name := range stored {
+		files["stored/"+filepath.Base(name)] = name
+	}
 	if testenv.TierSoak.Runs() {
 		slow, _ := filepath.Glob("soak/*.txtar") // the pattern is valid
 		for _, name := range slow {
@@ -113,9 +117,10 @@ func fillStage(dir string) error {
 			files["tools/uv"] = uv
 		}
 	}
-	tools := filepath.Join(dir, "tools")
-	if err := errors.Join(os.MkdirAll(filepath.Join(dir, "bin"), 0o755), os.Mkdir(tools, 0o755), os.Chmod(tools, 0o755)); err != nil {
-		return err
+	for _, name := range []string{"bin", "stored", "tools"} {
+		if err := errors.Join(os.Mkdir(filepath.Join(dir, name), 0o755), os.Chmod(filepath.Join(dir, name), 0o755)); err != nil {
+			return err
+		}
 	}
 	for name, from := range files {
 		to := filepath.Join(dir, name)
