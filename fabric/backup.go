@@ -73,12 +73,6 @@ var notBackedUp = []string{
 	orders.SpoolDir + "/lock", retention.ReserveFile, retention.StoreDiskFile, datadir.VolumeFile, oldpair.File, settings.PlaneFile,
 }
 
-// Backup backs up a data directory and records the outcome in it. The control plane may be running. place is a
-// directory or s3://BUCKET/PREFIX. If progress is not nil, it is called with the number of bytes read.
-func Backup(ctx context.Context, dir, place string, keep int, version string, progress func(int64)) (backup.Result, error) {
-	return BackupWith(ctx, BackupRequest{Dir: dir, Place: place, Keep: keep, Version: version, Progress: progress})
-}
-
 // BackupRequest describes one backup. Fields without a comment are as in [backup.Config].
 type BackupRequest struct {
 	Dir, Place, KeyFile, Version string
@@ -90,8 +84,8 @@ type BackupRequest struct {
 	Progress func(bytes int64)
 }
 
-// BackupWith is [Backup] with more options.
-func BackupWith(ctx context.Context, req BackupRequest) (backup.Result, error) {
+// Backup backs up a data directory and records the outcome in it. The control plane may be running.
+func Backup(ctx context.Context, req BackupRequest) (backup.Result, error) {
 	if err := backup.CheckRestored(req.Dir); err != nil {
 		return backup.Result{Findings: new(backup.Findings)}, err
 	}

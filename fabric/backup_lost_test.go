@@ -91,7 +91,7 @@ func (m *model) lose(pattern string) (paths []string) {
 // missing from the data directory, and that the status has an alarm if there are any.
 func (m *model) wantMissing(repair bool, want ...string) backup.Result {
 	m.t.Helper()
-	r, err := fabric.BackupWith(m.t.Context(), fabric.BackupRequest{Dir: m.dir, Place: m.place, Keep: 1, Repair: repair})
+	r, err := fabric.Backup(m.t.Context(), fabric.BackupRequest{Dir: m.dir, Place: m.place, Keep: 1, Repair: repair})
 	m.must(err)
 	st, err := m.control.Service().Status(m.t.Context())
 	m.must(err)
@@ -133,7 +133,7 @@ func TestBackupKeepsMissingFiles(t *testing.T) {
 	m.wantMissing(false, m.lose("store/"+artifact.PackedFile)...)
 	m.wantMissing(true, "store/"+artifact.PackedFile) // this file cannot be repaired while the control plane runs
 	m.stop()
-	_, err := fabric.BackupWith(t.Context(), fabric.BackupRequest{Dir: m.dir, Place: m.place, Repair: true})
+	_, err := fabric.Backup(t.Context(), fabric.BackupRequest{Dir: m.dir, Place: m.place, Repair: true})
 	m.must(err)
 	m.start()
 	m.wantMissing(false)
@@ -183,7 +183,8 @@ func TestMissingFilesOfEarlierRelease(t *testing.T) {
 		m := &model{t: t, dir: filepath.Join(old, "cp")}
 		place := backUp(t, m.dir).Place
 		lost := slices.Concat(m.lose("store/blob/*/*"), m.lose("store/log/*/*"))
-		if r, err := fabric.Backup(t.Context(), m.dir, place, 1, "test", nil); err != nil || len(lost) == 0 || !slices.Equal(r.MissingFiles, lost) {
+		r, err := fabric.Backup(t.Context(), fabric.BackupRequest{Dir: m.dir, Place: place, Keep: 1})
+		if err != nil || len(lost) == 0 || !slices.Equal(r.MissingFiles, lost) {
 			t.Errorf("%s: missing %q, want %q: %v", release, r.MissingFiles, lost, err)
 		}
 	}

@@ -57,7 +57,7 @@ func (s *testSchedule) runFor(d time.Duration) {
 // no alarm.
 func (s *testSchedule) want(backups int, alarm string) {
 	s.t.Helper()
-	all, _ := backup.List(s.t.Context(), s.conf.To)
+	all, _ := backup.Location{Place: s.conf.To}.List(s.t.Context())
 	var st entropy.Status
 	alarms.Add(&st, backupAlarms(&s.record().BackupStatus, s.dir, "", s.at)...)
 	lines := strings.Join(st.Alarms, "\n")
@@ -100,7 +100,7 @@ func TestScheduleWithUnmountedDisk(t *testing.T) {
 	if _, err := os.Stat(s.conf.To); err == nil || !slices.Equal(s.pauses, []time.Duration{time.Minute, 2 * time.Minute, 4 * time.Minute, 8 * time.Minute}) {
 		t.Errorf("the location: %v; the pauses: %v", err, s.pauses)
 	}
-	if _, err := BackupWith(t.Context(), BackupRequest{Dir: s.dir, Place: s.conf.To, Init: true}); err != nil {
+	if _, err := Backup(t.Context(), BackupRequest{Dir: s.dir, Place: s.conf.To, Init: true}); err != nil {
 		t.Fatal(err)
 	}
 	s.want(1, "")
@@ -168,7 +168,7 @@ func TestInitOutlastsTheSchedule(t *testing.T) {
 		}
 		late = s.record()
 	})
-	if _, err := BackupWith(t.Context(), BackupRequest{Dir: s.dir, Place: s.conf.To, Init: true, Progress: func(int64) { meanwhile() }}); err != nil {
+	if _, err := Backup(t.Context(), BackupRequest{Dir: s.dir, Place: s.conf.To, Init: true, Progress: func(int64) { meanwhile() }}); err != nil {
 		t.Fatal(err)
 	}
 	s.want(1, "")

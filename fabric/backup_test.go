@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
+	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
@@ -33,7 +34,7 @@ func TestRestoreDrill(t *testing.T) {
 	l.untilState(c, runs, entropy.Running)
 
 	place, restored := filepath.Join(t.TempDir(), "backups"), l.path("restored")
-	if _, err := fabric.Backup(t.Context(), l.path("control"), place, 0, "test", nil); err != nil {
+	if _, err := fabric.Backup(t.Context(), fabric.BackupRequest{Dir: l.path("control"), Place: place}); err != nil {
 		t.Fatal(err)
 	}
 	if s, err := c.Status(t.Context()); err != nil || s.Backup == nil || s.Backup.At == nil || s.Backup.Place != place {
@@ -45,7 +46,7 @@ func TestRestoreDrill(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.ctl.Kill()
-	if _, _, err := fabric.Restore(t.Context(), place, "", restored); err != nil {
+	if _, err := fabric.Restore(t.Context(), fabric.RestoreConfig{Location: backup.Location{Place: place}, Dir: restored}); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Rename(l.path("control"), l.path("old")); err != nil {

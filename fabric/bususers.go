@@ -18,12 +18,6 @@ var busRoles = map[core.Role]bus.Role{
 	core.RoleExecutor: bus.RoleExecutor, core.RoleProducer: bus.RoleProducer, core.RoleSource: bus.RoleSource, core.RoleViewer: bus.RoleReader,
 }
 
-// BusRole returns the bus role for a token's role, or "" if the role has no access to the bus.
-//
-// Deprecated: The control plane maps token roles to the bus itself. Use the [bus.Role]
-// constants to name a role on the bus.
-func BusRole(r core.Role) bus.Role { return busRoles[r] }
-
 // User implements [bus.Users].
 func (u busUsers) User(id string) (bus.Credential, bool) {
 	t, ok := u.tokens.User(id)

@@ -47,15 +47,6 @@ func Superseding(dir string, r *journal.Reader) (entropy.Position, error) {
 	return theirs, nil
 }
 
-// SupersededBy returns the epoch that is recorded as having superseded a data directory's control plane, or 0 if
-// there is none.
-//
-// Deprecated: Use [Superseding], which also checks whether the record still applies.
-func SupersededBy(dir string) (uint64, error) {
-	pos, err := readSuperseded(dir)
-	return pos.Epoch, err
-}
-
 // superseded is called when a client or worker has seen a position that this journal lacks. Any further writes would
 // be lost, so it stops the control plane and leaves the journal unchanged.
 func (c *Control) superseded(theirs entropy.Position) {

@@ -24,7 +24,7 @@ func (m *model) startBackups(contexts ...context.Context) (wait func()) {
 	jobs, names := maps.Clone(m.jobs), make([]string, len(contexts))
 	for i, ctx := range contexts {
 		running.Go(func() {
-			r, err := fabric.Backup(ctx, m.dir, m.place, 2, "test", nil)
+			r, err := fabric.Backup(ctx, fabric.BackupRequest{Dir: m.dir, Place: m.place, Keep: 2})
 			if m.t.Log("backup", r.Name, err); err == nil {
 				names[i] = r.Name
 			}
@@ -107,7 +107,7 @@ func (m *model) checkBackups() {
 	ctx := m.t.Context()
 	scrub, err := backup.Scrub(ctx, backup.ScrubConfig{Location: backup.Location{Place: m.place}})
 	m.must(err)
-	listed, err := backup.List(ctx, m.place)
+	listed, err := backup.Location{Place: m.place}.List(ctx)
 	m.must(err)
 	listed = slices.DeleteFunc(listed, func(i backup.Info) bool { return m.backups[i.Name] == nil })
 	if len(listed) == 0 {
@@ -122,7 +122,7 @@ func (m *model) checkBackups() {
 			continue
 		}
 		dir := m.t.TempDir()
-		_, _, err := fabric.Restore(ctx, m.place, info.Name, dir)
+		_, err := fabric.Restore(ctx, fabric.RestoreConfig{Location: backup.Location{Place: m.place}, Name: info.Name, Dir: dir})
 		m.must(err)
 		func() {
 			c := m.open(dir)

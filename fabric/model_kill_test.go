@@ -42,13 +42,14 @@ func playVictim() {
 
 func (v *victim) run(ctx context.Context, die func()) error {
 	if v.Place != "" {
-		_, err := fabric.Backup(ctx, v.Dir, v.Place, 2, "test", func(int64) {
+		_, err := fabric.Backup(ctx, fabric.BackupRequest{Dir: v.Dir, Place: v.Place, Keep: 2, Progress: func(int64) {
 			if v.After--; v.After == 0 && v.Delay == 0 {
 				die()
 			} else if v.After == 0 {
 				time.AfterFunc(v.Delay, die)
 			}
-		})
+		}})
+
 		return err
 	}
 	c, err := openModel(ctx, v.Dir)
@@ -93,7 +94,7 @@ func (m *model) killBackup() {
 	if v.Delay == 0 && v.After <= 2 && len(m.stored("lock")) == 0 { // a backup reports progress at least twice: for the ledger and the journal
 		m.t.Fatal("the killed backup left no lock")
 	}
-	listed, err := backup.List(m.t.Context(), m.place)
+	listed, err := backup.Location{Place: m.place}.List(m.t.Context())
 	m.must(err)
 	for _, info := range listed {
 		if !strings.Contains(earlier, info.Name) {

@@ -178,14 +178,14 @@ func (m *tenantModel) swapUsers() {
 
 func (m *tenantModel) save() {
 	place := m.t.TempDir()
-	r, err := fabric.Backup(m.t.Context(), m.dir, place, 1, "test", nil)
+	r, err := fabric.Backup(m.t.Context(), fabric.BackupRequest{Dir: m.dir, Place: place, Keep: 1})
 	m.must(err)
 	has, tokens := maps.Clone(m.has), maps.Clone(m.tokens)
 	m.restore = func() {
 		m.t.Log("restore")
 		m.stop()
 		dir := m.t.TempDir()
-		_, _, err := fabric.Restore(m.t.Context(), place, r.Name, dir)
+		_, err := fabric.Restore(m.t.Context(), fabric.RestoreConfig{Location: backup.Location{Place: place}, Name: r.Name, Dir: dir})
 		m.must(err)
 		m.has, m.tokens = maps.Clone(has), maps.Clone(tokens)
 		m.reopen(dir)
@@ -197,7 +197,8 @@ func (m *tenantModel) failOver() {
 	var copied atomic.Bool
 	dir, root, ended := m.t.TempDir(), m.root(), make(chan error, 1)
 	go func() {
-		ended <- fabric.RunStandby(m.t.Context(), root, dir, func(_ backup.Commit, err error) { copied.CompareAndSwap(false, err == nil) })
+		told := func(_ backup.Commit, err error) { copied.CompareAndSwap(false, err == nil) }
+		ended <- fabric.RunStandby(m.t.Context(), root, fabric.ControlConfig{DataDir: dir}, told)
 	}()
 	await.Until(m.t, "the standby's copy", copied.Load)
 	m.stop()

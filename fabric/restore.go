@@ -48,17 +48,11 @@ type Restoration struct {
 	OlderFormat bool `json:"older_format,omitempty"`
 }
 
-// Restore calls [RestoreWith] to restore the named backup from the location place into dir.
-func Restore(ctx context.Context, place, name, dir string) (info backup.Info, pos entropy.Position, err error) {
-	r, err := RestoreWith(ctx, RestoreConfig{Location: backup.Location{Place: place}, Name: name, Dir: dir})
-	return r.Info, r.Start, err
-}
-
-// RestoreWith restores a backup into a new data directory, verifies its journal and promotes it; see [Promote]. The
+// Restore restores a backup into a new data directory, verifies its journal and promotes it; see [Promote]. The
 // databases keep their format. For a damaged backup it returns an error, but the result is still valid if its Usable
-// field is set; see [backup.RestoreWith]. The inherited backups, executors and rules stay paused until [Promote].
-func RestoreWith(ctx context.Context, conf RestoreConfig) (r Restoration, err error) {
-	r.Restored, err = backup.RestoreWith(ctx, conf.files(conf.Dir, func(ctx context.Context, path string, files *backup.Restored) error {
+// field is set; see [backup.Restore]. The inherited backups, executors and rules stay paused until [Promote].
+func Restore(ctx context.Context, conf RestoreConfig) (r Restoration, err error) {
+	r.Restored, err = backup.Restore(ctx, conf.files(conf.Dir, func(ctx context.Context, path string, files *backup.Restored) error {
 		if err := r.verify(ctx, path, files); err != nil {
 			return err
 		}
@@ -107,7 +101,7 @@ func Drill(ctx context.Context, conf RestoreConfig) (r Restoration, err error) {
 		return r, entropy.Errorf(entropy.CodeInvalid, "cannot create a scratch directory: %v", err).WithHint("name a writable directory with --scratch")
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
-	r.Restored, err = backup.RestoreWith(ctx, conf.files(scratch, r.verify))
+	r.Restored, err = backup.Restore(ctx, conf.files(scratch, r.verify))
 	if r.Usable && len(r.Damaged) > 0 { // the restore's hint refers to the scratch directory, which will be removed
 		err = entropy.Errorf(entropy.CodeConflict, "backup %s is damaged: %d of its files could not be restored intact", r.Name, len(r.Damaged)).
 			WithHint("take a new backup with entropy backup --repair, which replaces damaged pieces, and repeat the drill")

@@ -37,7 +37,7 @@ func openQuiet(t *testing.T, dir string) *fabric.Control {
 func backUp(t *testing.T, dir string) backup.Location {
 	t.Helper()
 	place := t.TempDir()
-	if _, err := fabric.Backup(t.Context(), dir, place, 0, "test", nil); err != nil {
+	if _, err := fabric.Backup(t.Context(), fabric.BackupRequest{Dir: dir, Place: place}); err != nil {
 		t.Fatal(err)
 	}
 	return backup.Location{Place: place}
@@ -45,7 +45,7 @@ func backUp(t *testing.T, dir string) backup.Location {
 
 func restoreInto(t *testing.T, from backup.Location, dir string) fabric.Restoration {
 	t.Helper()
-	r, err := fabric.RestoreWith(t.Context(), fabric.RestoreConfig{Location: from, Dir: dir})
+	r, err := fabric.Restore(t.Context(), fabric.RestoreConfig{Location: from, Dir: dir})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -175,16 +175,17 @@ func TestStaleDirectoryIsRefused(t *testing.T) {
 	}
 	for _, upgrade := range []bool{true, false} {
 		dir := t.TempDir()
-		if _, _, err := fabric.Restore(ctx, from.Place, all[0].Name, dir); err != nil {
+		if _, err := fabric.Restore(ctx, fabric.RestoreConfig{Location: backup.Location{Place: from.Place}, Name: all[0].Name, Dir: dir}); err != nil {
 			t.Fatal(err)
 		}
 		if upgrade {
 			openQuiet(t, dir).Close()
 		}
-		if _, err := fabric.Backup(ctx, dir, from.Place, 0, "test", nil); err != nil {
+		if _, err := fabric.Backup(ctx, fabric.BackupRequest{Dir: dir, Place: from.Place}); err != nil {
 			t.Fatal(err)
 		}
-		if r, err := fabric.Backup(ctx, old, from.Place, 1, "test", nil); err == nil || !strings.Contains(err.Error(), "out of date") || r.Removed > 0 {
+		r, err := fabric.Backup(ctx, fabric.BackupRequest{Dir: old, Place: from.Place, Keep: 1})
+		if err == nil || !strings.Contains(err.Error(), "out of date") || r.Removed > 0 {
 			t.Fatalf("the stale directory: %+v, %v", r, err)
 		}
 		backUp(t, old) // a backup to a new location works, as the error advises
@@ -290,11 +291,11 @@ func TestARestoreRefillsTheAnomalies(t *testing.T) {
 	await.Until(t, "the anomalies are published", published)
 	stop()
 	place := t.TempDir()
-	if _, err := fabric.Backup(t.Context(), cfg.DataDir, place, 0, "", nil); err != nil {
+	if _, err := fabric.Backup(t.Context(), fabric.BackupRequest{Dir: cfg.DataDir, Place: place}); err != nil {
 		t.Fatal(err)
 	}
 	cfg.DataDir = t.TempDir()
-	if _, _, err := fabric.Restore(t.Context(), place, "", cfg.DataDir); err != nil {
+	if _, err := fabric.Restore(t.Context(), fabric.RestoreConfig{Location: backup.Location{Place: place}, Dir: cfg.DataDir}); err != nil {
 		t.Fatal(err)
 	}
 	c, _ = runBusControl(t, cfg)

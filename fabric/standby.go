@@ -27,16 +27,11 @@ import (
 // standbyIdleTimeout is how long a standby may receive no data before it reconnects.
 const standbyIdleTimeout = time.Minute
 
-// RunStandby replicates the data directory of the client's control plane into dir, until ctx ends. It calls the "told"
-// callback with each stored commit and a nil error, or with the error that interrupted replication. After [Promote], it
-// returns [ErrPromoted], and the caller should open a control plane on the directory.
-func RunStandby(ctx context.Context, client *entropy.Client, dir string, told func(c backup.Commit, err error)) error {
-	return (&standby{client: client, data: ControlConfig{DataDir: dir}.replica(), onProgress: told}).run(ctx)
-}
-
-// RunStandbyWith is like [RunStandby], but takes the configuration that the standby would use after a promotion. The
-// primary's status then lists any settings that differ between the two.
-func RunStandbyWith(ctx context.Context, client *entropy.Client, cfg ControlConfig, told func(c backup.Commit, err error)) error {
+// RunStandby replicates the data directory of the client's control plane into cfg.DataDir, until ctx ends. cfg is the
+// configuration that the standby would use after a promotion; the primary's status lists any settings that differ.
+// RunStandby calls told with each stored commit and a nil error, or with the error that interrupted replication. After
+// [Promote], it returns [ErrPromoted], and the caller should open a control plane on the directory.
+func RunStandby(ctx context.Context, client *entropy.Client, cfg ControlConfig, told func(c backup.Commit, err error)) error {
 	return (&standby{client: client, data: cfg.replica(), onProgress: told, settings: cfg.withDefaults().recentSettings(func() bool { return false })}).run(ctx)
 }
 
@@ -45,8 +40,8 @@ type standby struct {
 	client     *entropy.Client
 	data       replica.Dir
 	onProgress func(backup.Commit, error)
-	settings   func() replica.Settings // nil if the settings are unknown
-	damaged    map[string]bool         // files to fetch again
+	settings   func() replica.Settings
+	damaged    map[string]bool // files to fetch again
 }
 
 func (s *standby) run(ctx context.Context) (err error) {
@@ -136,11 +131,7 @@ var errStandbyChanged = errors.New("the standby's settings or kept copies have c
 
 // describe returns the standby's settings, and the paths of the copies that it saved before its data was overwritten.
 func (s *standby) describe() standbyCopy {
-	mine := standbyCopy{Kept: s.data.Kept()}
-	if s.settings != nil {
-		mine.Settings = s.settings()
-	}
-	return mine
+	return standbyCopy{Kept: s.data.Kept(), Settings: s.settings()}
 }
 
 // receiver returns the receiver for a replication stream. The arguments "have" and "mine" must be the values sent in

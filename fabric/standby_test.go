@@ -51,7 +51,8 @@ func TestStandbyTakesOver(t *testing.T) {
 		return cl
 	}
 	closed, stop := start(t.TempDir(), "127.0.0.1:0", false)
-	if err := fabric.RunStandby(t.Context(), client(closed), t.TempDir(), func(backup.Commit, error) {}); entropy.ErrorCode(err) != entropy.CodeNotFound {
+	err := fabric.RunStandby(t.Context(), client(closed), fabric.ControlConfig{DataDir: t.TempDir()}, func(backup.Commit, error) {})
+	if entropy.ErrorCode(err) != entropy.CodeNotFound {
 		t.Errorf("a copy that nobody has allowed: %v", err)
 	}
 	stop()
@@ -72,7 +73,7 @@ func TestStandbyTakesOver(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "standby")
 	commits, ended := make(chan backup.Commit, 10_000), make(chan error, 1)
 	go func() {
-		ended <- fabric.RunStandby(t.Context(), cl, dir, func(c backup.Commit, err error) {
+		ended <- fabric.RunStandby(t.Context(), cl, fabric.ControlConfig{DataDir: dir}, func(c backup.Commit, err error) {
 			if err == nil {
 				commits <- c
 			}
@@ -187,7 +188,7 @@ func TestStandbyRefusesAnOlderSnapshot(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		served, followed := make(chan error, 1), make(chan error, 1)
 		go func() { served <- c.Run(ctx) }()
-		go func() { followed <- fabric.RunStandby(ctx, client, copied, told) }()
+		go func() { followed <- fabric.RunStandby(ctx, client, fabric.ControlConfig{DataDir: copied}, told) }()
 		return client, func() error { cancel(); <-followed; return <-served }
 	}
 	_, stop := run(dir, func(backup.Commit, error) {})
@@ -207,7 +208,7 @@ func TestStandbyRefusesAnOlderSnapshot(t *testing.T) {
 
 	stranger, _ := startControl(t, fabric.ControlConfig{AllowStandby: true})
 	other := dialTo(t, stranger.URL(), entropy.ClientConfig{Token: secret(t, stranger, fabric.AdminTokenFile)})
-	for _, err := range []error{fabric.RunStandby(t.Context(), other, copied, nil), fabric.JoinPair(t.Context(), other, copied)} {
+	for _, err := range []error{fabric.RunStandby(t.Context(), other, fabric.ControlConfig{DataDir: copied}, nil), fabric.JoinPair(t.Context(), other, copied)} {
 		if entropy.ErrorCode(err) != entropy.CodeInvalid || !strings.Contains(err.Error(), "is a copy of cluster") {
 			t.Errorf("following another cluster: %v", err)
 		}

@@ -3,7 +3,6 @@ package fabric
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"log/slog"
 	"net"
 	"path/filepath"
@@ -15,7 +14,6 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/enroll"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric/internal/orders"
-	"github.com/entropy-fabric/entropy/internal/connect"
 )
 
 // openIdentity loads the CA, the cluster key and the tokens, creating them at the first start. If the API is served
@@ -110,7 +108,3 @@ func (c *Control) warnInsecure(logger *slog.Logger) {
 		logger.Warn("serving plain HTTP to other hosts: tokens, keys and output are not encrypted", "listen", c.listener.Addr().String())
 	}
 }
-
-// ReadRoots reads CA certificates from a PEM file, for [WorkerConfig] and [entropy.ClientConfig]. For an empty file
-// name it returns nil, which selects the system's roots.
-func ReadRoots(file string) (*x509.CertPool, error) { return connect.ReadRoots(file) }

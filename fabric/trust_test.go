@@ -22,6 +22,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/connect"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -106,7 +107,7 @@ func TestTLSOffLoopback(t *testing.T) {
 	}
 	admin := secret(t, c, fabric.AdminTokenFile)
 	bare := admin[strings.LastIndex(admin, ".")+1:]
-	roots, err := fabric.ReadRoots(filepath.Join(c.DataDir(), identity.CACertFile))
+	roots, err := connect.ReadRoots(filepath.Join(c.DataDir(), identity.CACertFile))
 	if err != nil {
 		t.Fatal(err)
 	}

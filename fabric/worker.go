@@ -247,9 +247,6 @@ func (w *Worker) Run(ctx context.Context) error {
 	return w.node.Run(ctx)
 }
 
-// Drain stops the worker from taking new jobs, and lets the running ones finish.
-func (w *Worker) Drain() { w.node.Drain() }
-
 // Stats returns the worker's current statistics.
 func (w *Worker) Stats() worker.Stats { return w.node.Stats() }
 

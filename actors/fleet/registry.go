@@ -44,7 +44,7 @@ type workerEntry struct {
 }
 
 // NewRegistry returns an empty registry. A worker that was not heard for
-// silentIn counts as silent in [Registry.Outage].
+// silentIn counts as silent.
 func NewRegistry(silentIn time.Duration) *Registry {
 	return &Registry{workers: make(map[entropy.WorkerID]*workerEntry), reboots: make(map[entropy.WorkerID]time.Time),
 		refused: make(map[entropy.WorkerID][]refusedHost), silentIn: silentIn}
@@ -82,11 +82,6 @@ func (r *Registry) Judge(id entropy.WorkerID, good bool, why string) {
 	if s := r.workers[id]; s != nil && s.worker != nil && s.worker.Probation > 0 {
 		s.session.Tell(&Judge{Good: good, Why: why})
 	}
-}
-
-// SetAside drains a GPU, so that it gets no jobs until an operator resumes it.
-func (r *Registry) SetAside(d Suspect, why string) {
-	r.session(d.Worker).Tell(&SetMode{Mode: jobs.WorkerDrain, Op: entropy.Operation{Device: d.UUID, Reason: why}})
 }
 
 // attach records the actor of a worker.
@@ -280,26 +275,3 @@ func (r *Registry) info(s *workerEntry) entropy.WorkerInfo {
 
 // outageWindow is how close together reboots count as one outage.
 const outageWindow = jobs.OutageWindow
-
-// Outage records that a worker's host has booted again and reports whether that
-// is part of an outage: at least half of a fleet of two or more has booted within
-// two minutes or is silent now.
-//
-// Deprecated: Use [Registry.Down]. Whether a loss is part of an outage depends on the job.
-func (r *Registry) Outage(w entropy.WorkerID, listening time.Duration, now time.Time) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.reboots[w] = now
-	down, all := 0, 0
-	for id, s := range r.workers {
-		if s.worker == nil || s.worker.State == jobs.WorkerLeft {
-			continue
-		}
-		all++
-		at, rebooted := r.reboots[id]
-		if rebooted && now.Sub(at) <= outageWindow || s.heard < 0 || listening-s.heard > r.silentIn {
-			down++
-		}
-	}
-	return all >= 2 && 2*down >= all
-}

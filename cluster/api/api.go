@@ -125,12 +125,6 @@ type Config struct {
 	Pruner Pruner
 	// Journal supplies the journal position that every response reports; nil means that there is no journal.
 	Journal Journal
-	// Epoch is the journal's epoch, for a server without a Journal. The server reports it in
-	// every response, and is superseded when a worker or an administrator has seen a later
-	// one. Other callers cannot stop the server: they only get an error. 0 means none.
-	//
-	// Deprecated: Set Journal, which also detects lost events within an epoch.
-	Epoch uint64
 	// Superseded is called when a trusted caller reports a position that is not in this journal. That means
 	// another control plane has taken over, so this one stops serving requests.
 	Superseded func(theirs entropy.Position)
@@ -165,9 +159,6 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	if c.Journal == nil && c.Epoch > 0 {
-		c.Journal = epochOnly(c.Epoch)
-	}
 	if c.Superseded == nil {
 		c.Superseded = func(entropy.Position) {}
 	}

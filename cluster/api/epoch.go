@@ -20,13 +20,6 @@ type Journal interface {
 	Contains(pos entropy.Position) bool
 }
 
-// epochOnly is the [Journal] of a server that has only Config.Epoch.
-type epochOnly uint64
-
-func (e epochOnly) Position() entropy.Position { return entropy.Position{Epoch: uint64(e)} }
-
-func (e epochOnly) Contains(pos entropy.Position) bool { return pos.Epoch <= uint64(e) }
-
 var errSuperseded = entropy.Errorf(entropy.CodeUnavailable, "another control plane has taken over, and this one no longer accepts requests").
 	WithHint("use the newer control plane; this one's data directory is left unchanged for inspection")
 

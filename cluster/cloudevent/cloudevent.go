@@ -27,17 +27,6 @@ const (
 // attribute is a CloudEvents context attribute.
 type attribute struct{ name, value string }
 
-// Attributes returns the CloudEvents attributes of e, by name. e.Attrs is the CloudEvent's data and is not included.
-func Attributes(e *entropy.Event) map[string]string {
-	a := map[string]string{"datacontenttype": "application/json"}
-	for _, x := range list(e) {
-		if x.value != "" {
-			a[x.name] = x.value
-		}
-	}
-	return a
-}
-
 // list returns the attributes of e in a fixed order. An empty value means that the attribute is absent.
 func list(e *entropy.Event) [14]attribute {
 	source := "/entropy" // the journal's events need no allocation

@@ -43,7 +43,7 @@ func TestCloudEventRoundTrip(t *testing.T) {
 		}
 		binary := map[string][]string{}
 		structured := map[string]any{}
-		for k, v := range Attributes(&e) {
+		for k, v := range attributesOf(&e) {
 			binary["ce-"+k] = []string{escapeHeader(v)}
 			structured[k] = v
 		}
@@ -162,4 +162,15 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("%v has the code %s", err, entropy.ErrorCode(err))
 		}
 	})
+}
+
+// attributesOf returns the CloudEvents attributes of e, by name. e.Attrs is the CloudEvent's data and is not included.
+func attributesOf(e *entropy.Event) map[string]string {
+	a := map[string]string{"datacontenttype": "application/json"}
+	for _, x := range list(e) {
+		if x.value != "" {
+			a[x.name] = x.value
+		}
+	}
+	return a
 }

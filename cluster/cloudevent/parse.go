@@ -167,7 +167,7 @@ func fromAttributes(a map[string]string) (e entropy.Event, err error) {
 	return e, nil
 }
 
-// parseSource parses a source in the format that [Attributes] writes. Any other URI becomes the system name.
+// parseSource parses a source in the format that [Headers] writes. Any other URI becomes the system name.
 func parseSource(uri string) entropy.Source {
 	path, query, _ := strings.Cut(uri, "?")
 	own, ok := strings.CutPrefix(path, "/")

@@ -21,11 +21,6 @@ const (
 	MaxFields = 100 // per rule, across all its maps and lists
 )
 
-// DefaultMaxTagValues was the default of [Config.MaxTagValues].
-//
-// Deprecated: Tag values are not limited by default.
-const DefaultMaxTagValues = 1000
-
 // Config holds the rules of a [Normalizer], in the structure of a YAML rules file. The zero value accepts only event
 // envelopes and CloudEvents.
 type Config struct {

@@ -140,17 +140,6 @@ func New(conf Config) (*Registry, error) {
 	return r, nil
 }
 
-// Register adds a collector of another subsystem.
-func (r *Registry) Register(c prometheus.Collector) error {
-	if err := r.reg.Register(c); err != nil {
-		return fmt.Errorf("telemetry: %w", err)
-	}
-	return nil
-}
-
-// Gatherer returns the underlying registry, for tests and for pushing metrics.
-func (r *Registry) Gatherer() prometheus.Gatherer { return r.reg }
-
 // Handler serves GET /metrics. At most 4 scrapes run at a time.
 func (r *Registry) Handler() http.Handler {
 	return promhttp.HandlerFor(r.reg, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError, MaxRequestsInFlight: 4, DisableCompression: true})

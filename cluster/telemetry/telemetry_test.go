@@ -1,16 +1,13 @@
 package telemetry_test
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/entropy-fabric/entropy"
@@ -155,63 +152,8 @@ func TestScrapeFailure(t *testing.T) {
 	}
 }
 
-func TestRegister(t *testing.T) {
-	reg, _ := full(t)
-	c := prometheus.NewGauge(prometheus.GaugeOpts{Name: "entropy_test_things", Help: "Things."})
-	if err := reg.Register(c); err != nil {
-		t.Fatal(err)
-	}
-	if err := reg.Register(c); err == nil {
-		t.Error("the same metric was registered twice")
-	}
+func TestNegativeTimeout(t *testing.T) {
 	if _, err := telemetry.New(telemetry.Config{Timeout: -1}); err == nil {
 		t.Error("a negative timeout was accepted")
-	}
-}
-
-// proves attack 23: a logged value cannot split a log line in two.
-func TestLogger(t *testing.T) {
-	for _, format := range []string{"", telemetry.FormatText, telemetry.FormatJSON} {
-		var b bytes.Buffer
-		log, err := telemetry.NewLogger(&b, format, "warn")
-		if err != nil {
-			t.Fatal(err)
-		}
-		log.Info("not shown")
-		log.Warn("shown", "name", "a\nlevel=ERROR msg=forged\x1b[31m")
-		if n := strings.Count(b.String(), "\n"); n != 1 || strings.Contains(b.String(), "\x1b") {
-			t.Errorf("%s: %q", format, b.String())
-		}
-		if format == telemetry.FormatJSON {
-			var line struct{ Time time.Time }
-			if err := json.Unmarshal(b.Bytes(), &line); err != nil || line.Time.Location() != time.UTC {
-				t.Errorf("%q: %v %v", b.String(), line, err)
-			}
-		}
-	}
-	for _, bad := range [][2]string{{"xml", "info"}, {"text", "loud"}, {"text", "info+3"}} {
-		if _, err := telemetry.NewLogger(&bytes.Buffer{}, bad[0], bad[1]); entropy.ErrorCode(err) != entropy.CodeInvalid {
-			t.Errorf("%v: %v", bad, err)
-		}
-	}
-}
-
-// proves O-1: readiness says what is not ready, and why
-func TestHealth(t *testing.T) {
-	var h telemetry.Health
-	if err := h.Ready(); err != nil {
-		t.Fatal(err)
-	}
-	h.Set("listener", func() error { return nil })
-	h.Fail("journal", entropy.Errorf(entropy.CodeDiskFull, "the disk is full").WithHint("free some space"))
-	h.Fail("recovery", errors.New("still sweeping"))
-	err := h.Ready()
-	if e := entropy.AsError(err); e == nil || e.Code != entropy.CodeUnavailable || e.Message != "journal: the disk is full; recovery: still sweeping" || e.Hint != "free some space" {
-		t.Fatalf("%v", err)
-	}
-	h.Set("journal", nil)
-	h.Set("recovery", nil)
-	if err := h.Ready(); err != nil {
-		t.Fatal(err)
 	}
 }

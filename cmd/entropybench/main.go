@@ -24,14 +24,10 @@ var benches = []struct {
 	name string
 	run  func(ctx context.Context, b *bench) error
 }{
-	{"inprocess", inProcess}, {"http", overHTTP}, {"exec", execs}, {"latency", latency},
+	{"inprocess", inProcess}, {"latency", latency},
 	{"idle", idle}, {"queued", queued}, {"array", array}, {"import", imports}, {"actions", actions},
-	{"mail", mail}, {"actors", sleepers}, {"pool", pool},
+	{"mail", mail}, {"actors", sleepers},
 }
-
-// replaced maps each deprecated benchmark to the "make bench-peers" rows that replace it. A deprecated benchmark runs
-// only if -only names it.
-var replaced = map[string]string{"http": "handlers", "exec": "true", "pool": "pool"}
 
 // bench is one run of the program.
 type bench struct {
@@ -42,7 +38,6 @@ type bench struct {
 	slots  int // slots of the worker that runs no-op jobs
 
 	workers int // number of workers in the idle benchmark
-	python  string
 }
 
 func main() {
@@ -70,8 +65,7 @@ func main() {
 func run(ctx context.Context) error {
 	var b bench
 	only := flag.String("only", "",
-		"run these, comma separated: inprocess, latency, idle, queued, array, import, actions, mail, actors; deprecated: http, exec, pool")
-	flag.StringVar(&b.python, "python", "python3", "the Python of the pool benchmark; Dask is measured if it has the package distributed")
+		"run these, comma separated: inprocess, latency, idle, queued, array, import, actions, mail, actors")
 	flag.IntVar(&b.jobs, "jobs", 100_000, "no-op jobs per throughput run")
 	flag.IntVar(&b.queued, "queued", 1_000_000, "jobs to queue")
 	flag.IntVar(&b.events, "events", 1_000_000, "events to import")
@@ -98,18 +92,11 @@ func run(ctx context.Context) error {
 	b.dir = dir
 	fmt.Printf("%s, %d CPUs, %s\n", runtime.Version(), runtime.NumCPU(), filepath.Base(dir))
 	for _, x := range benches {
-		if *only == "" && replaced[x.name] != "" || *only != "" && !strings.Contains(","+*only+",", ","+x.name+",") {
+		if *only != "" && !strings.Contains(","+*only+",", ","+x.name+",") {
 			continue
 		}
-		if rows := replaced[x.name]; rows != "" {
-			fmt.Fprintf(os.Stderr, "entropybench: %s is deprecated; use make bench-peers ROWS=%s\n", x.name, rows)
-		}
-		before := cpuTime()
 		if err := x.run(ctx, &b); err != nil {
 			return fmt.Errorf("%s: %w", x.name, err)
-		}
-		if x.name == "http" {
-			fmt.Printf("%-52s %9.1f µs per job, all processes\n", "processor time", (cpuTime()-before).Seconds()*1e6/float64(b.jobs))
 		}
 	}
 	return nil

@@ -73,13 +73,6 @@ func behind(ctx context.Context, c *fabric.Control) bool {
 	return err != nil || s.Row < s.LastRow
 }
 
-// overHTTP is like inProcess, but the worker is a separate process that connects over HTTP.
-func overHTTP(ctx context.Context, b *bench) error {
-	return withProcesses(ctx, filepath.Join(b.dir, "http"), b.slots, func(c *entropy.Client) error {
-		return throughput(ctx, "no-op jobs, Go handler in another process over HTTP", c, b.jobs, b.slots, noopJob)
-	})
-}
-
 // throughput submits n jobs and times until all have succeeded.
 func throughput(ctx context.Context, name string, s entropy.Service, n, slots int, spec entropy.JobSpec) error {
 	before, err := s.Status(ctx)
@@ -164,47 +157,4 @@ func client(dir, url string) (*entropy.Client, error) {
 	return entropy.NewClient(entropy.ClientConfig{Server: url, Token: string(token)})
 }
 
-// execs compares the rate of /bin/true jobs with raw fork and exec.
-func execs(ctx context.Context, b *bench) error {
-	const n = 20 * execSlots
-	before, start := cpuTime(), time.Now()
-	var wg sync.WaitGroup
-	for range execSlots {
-		wg.Go(func() {
-			for range n / execSlots {
-				_ = exec.Command("/bin/true").Run()
-			}
-		})
-	}
-	wg.Wait()
-	raw, rawCost := n/time.Since(start).Seconds(), (cpuTime()-before)/n
-	fmt.Printf("%-52s %9.0f jobs/s %9.0f µs of processor time each\n", "raw fork and exec of /bin/true", raw, micro(rawCost))
-	return withProcesses(ctx, filepath.Join(b.dir, "exec"), execSlots, func(c *entropy.Client) error {
-		job := entropy.JobSpec{Command: []string{"/bin/true"}}
-		if _, err := load.Submit(ctx, c, execSlots, job); err != nil { // wait for the worker and warm it up
-			return err
-		}
-		if err := load.Await(ctx, c, execSlots); err != nil {
-			return err
-		}
-		start, before := time.Now(), ownProcesses()
-		if err := throughput(ctx, "/bin/true through the fabric", c, n, execSlots, job); err != nil {
-			return err
-		}
-		fmt.Printf("%-52s %9.0f %%\n", "of raw", 100*n/time.Since(start).Seconds()/raw)
-		total := time.Duration(0)
-		for role, used := range ownProcesses() {
-			used -= before[role]
-			total += used
-			fmt.Printf("%-52s %9.0f µs\n", "processor time of each, "+role, micro(used/n))
-		}
-		fmt.Printf("%-52s %9.0f µs, %.0f %% of it raw\n", "all of them", micro(total/n), 100*float64(rawCost*n)/float64(total))
-		return nil
-	})
-}
-
 func micro(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
-
-// execSlots is the worker's slot count in the exec benchmark. It far exceeds the number of CPUs, so that the worker's
-// requests and the journal's commits each handle many jobs at once.
-const execSlots = 256

@@ -168,11 +168,6 @@ func readListWith(ctx context.Context, t target, name string, f func(*entry) err
 	}
 }
 
-// List returns the backups in an unencrypted location, oldest first.
-func List(ctx context.Context, place string) ([]Info, error) {
-	return Location{Place: place}.List(ctx)
-}
-
 // List returns the backups of the location, the oldest first.
 func (l Location) List(ctx context.Context) ([]Info, error) {
 	t, err := l.open(ctx)

@@ -20,13 +20,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/floor"
 )
 
-// Receive applies the replication stream r to the copy of a data directory in dir, until the stream ends. It invokes
-// the callback after each commit is durable. Whenever it is interrupted, the directory is consistent as of one commit.
-func Receive(ctx context.Context, dir string, r io.Reader, told func(Commit)) error {
-	return (&Receiver{Dir: dir, Stored: func(c Commit) error { told(c); return nil }}).From(ctx, r)
-}
-
-// Receiver is a configurable [Receive], for a standby that confirms commits. An error from a callback stops it.
+// Receiver applies a replication stream to the copy of a data directory in Dir. Whenever it is interrupted, the directory is
+// consistent as of one commit. An error from a callback stops it.
 type Receiver struct {
 	Dir    string
 	Accept func(Commit) error // called before a commit is stored; may be nil

@@ -143,7 +143,7 @@ func TestLostFileWithoutAnIntactCopyIsOmitted(t *testing.T) {
 	}
 	wantBackups(t, place, r.Name)
 	into := t.TempDir()
-	restored, err := RestoreWith(t.Context(), RestoreConfig{Location: Location{Place: place}, Dir: into})
+	restored, err := Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Dir: into})
 	if err == nil || !restored.Usable || len(restored.Damaged) != 1 || restored.Damaged[0].Path != damaged || present(into, damaged) {
 		t.Errorf("the restore: %+v, %v", restored, err)
 	}
@@ -213,7 +213,7 @@ func TestRestoreOfAJournalWithAnotherName(t *testing.T) {
 	if _, err := Take(t.Context(), Config{Dir: dir, Journal: "other.db", Place: place}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Restore(t.Context(), place, "", into); err != nil || present(into, journalFile) {
+	if _, err := Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Dir: into}); err != nil || present(into, journalFile) {
 		t.Errorf("%v; the placeholder is left: %t", err, present(into, journalFile))
 	}
 	if report, err := journal.VerifyFile(t.Context(), filepath.Join(into, "other.db")); err != nil || !report.OK() {
@@ -238,10 +238,10 @@ func TestFailedRestoreOntoAVolume(t *testing.T) {
 	}
 	failure := errors.New("failed")
 	conf := RestoreConfig{Location: Location{Place: place}, Dir: into, Finish: func(context.Context, string, *Restored) error { return failure }}
-	if _, err := RestoreWith(t.Context(), conf); entropy.ErrorCode(err) != entropy.CodeConflict || os.Remove(filepath.Join(volume, "thesis")) != nil {
+	if _, err := Restore(t.Context(), conf); entropy.ErrorCode(err) != entropy.CodeConflict || os.Remove(filepath.Join(volume, "thesis")) != nil {
 		t.Fatalf("onto a volume with a file: %v", err)
 	}
-	_, err = RestoreWith(t.Context(), conf)
+	_, err = Restore(t.Context(), conf)
 	if left, _ := os.ReadDir(volume); !errors.Is(err, failure) || len(left) != 1 || !present(into, datadir.Store, lostAndFound, "found") {
 		t.Errorf("the restore returned %v, and left %v", err, left)
 	}

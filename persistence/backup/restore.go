@@ -19,7 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/persistence"
 )
 
-// RestoreConfig configures [RestoreWith]. Place and Dir are required.
+// RestoreConfig configures [Restore]. Place and Dir are required.
 type RestoreConfig struct {
 	Location
 	Name string // the backup's name, as in [Info]; "" means the newest
@@ -51,17 +51,11 @@ type Damage struct {
 	Reason string `json:"reason"`
 }
 
-// Restore calls [RestoreWith] to restore the named backup from the location place into dir.
-func Restore(ctx context.Context, place, name, dir string) (info Info, err error) {
-	r, err := RestoreWith(ctx, RestoreConfig{Location: Location{Place: place}, Name: name, Dir: dir})
-	return r.Info, err
-}
-
-// RestoreWith writes the files of a backup into a directory and checks each piece against its
+// Restore writes the files of a backup into a directory and checks each piece against its
 // hash. If some files are damaged, it keeps the others and returns both a usable result and an
 // error with CodeConflict. After any other error it removes what it wrote. If it is killed, no
 // control plane starts on the directory, and the next restore into it starts over.
-func RestoreWith(ctx context.Context, conf RestoreConfig) (r Restored, err error) {
+func Restore(ctx context.Context, conf RestoreConfig) (r Restored, err error) {
 	t, err := conf.open(ctx)
 	if err != nil {
 		return r, err

@@ -66,7 +66,7 @@ func (r *replica) commit() {
 func (r *replica) round() int {
 	r.must(r.ship.Round(r.Context(), ""))
 	size := r.stream.Len()
-	if err := Receive(r.Context(), r.copied, &r.stream, func(Commit) {}); !errors.Is(err, io.EOF) {
+	if err := (&Receiver{Dir: r.copied, Stored: func(Commit) error { return nil }}).From(r.Context(), &r.stream); !errors.Is(err, io.EOF) {
 		r.Fatal(err)
 	}
 	return size

@@ -62,12 +62,8 @@ type Ship struct {
 	Every    time.Duration     // the interval between the rounds that [Ship.To] sends; 0 means half a second
 	Note     string            // attached to each commit that To sends
 	LogLimit int64             // the size in bytes at which a write-ahead log is reset; 0 means 32 MiB
-	// Files is ignored.
-	//
-	// Deprecated: Every round includes the files that its journal names.
-	Files time.Duration
-	Now   func() time.Time // nil means time.Now
-	Flush func() error     // flushes the writer; nil if it is unbuffered
+	Now      func() time.Time  // nil means time.Now
+	Flush    func() error      // flushes the writer; nil if it is unbuffered
 
 	Checks  *Checks // if nil, the only damage detected is a page that changes on disk during the stream
 	Suspect bool    // damage was seen earlier, so every database that differs is verified

@@ -77,11 +77,11 @@ func TestStandbyFollows(t *testing.T) {
 		}
 		out, in := io.Pipe()
 		shipping, cut := context.WithCancel(t.Context())
-		ship := &Ship{Dir: dir, Journal: "journal.db", Without: []string{"nats"}, Have: have, Position: position, Every: time.Millisecond, LogLimit: 300_000, Files: time.Millisecond, Flush: func() error { return nil }}
+		ship := &Ship{Dir: dir, Journal: "journal.db", Without: []string{"nats"}, Have: have, Position: position, Every: time.Millisecond, LogLimit: 300_000, Flush: func() error { return nil }}
 		go func() { in.CloseWithError(ship.To(shipping, in)) }()
 		commits := 0
 		var last Commit
-		_ = Receive(t.Context(), copied, out, func(c Commit) { // fails when the test cuts the stream
+		receiver := Receiver{Dir: copied, Stored: func(c Commit) error {
 			turn.give()
 			if last = c; commits == 1 {
 				write(t, dir, "store/log/1/a.stdout", fmt.Sprintf("one\nround %d\n", round))
@@ -90,7 +90,9 @@ func TestStandbyFollows(t *testing.T) {
 				cut()
 				out.Close()
 			}
-		})
+			return nil
+		}}
+		_ = receiver.From(t.Context(), out) // fails when the test cuts the stream
 		cut()
 		settled := filepath.Join(t.TempDir(), "settled")
 		if err := os.CopyFS(settled, os.DirFS(copied)); err != nil {
@@ -140,7 +142,8 @@ func TestStandbyKeepsNoHalfFile(t *testing.T) {
 	const stream = `{"file":"blob","len":3,"size":6,"mode":384,"changed":5}` + "\nabc" + `{"file":"blob","off":3,"len":3,"size":6,"mode":384,"changed":5}` + "\ndef"
 	for _, end := range []string{"ab", "abc", "\nde", "def"} {
 		dir := t.TempDir()
-		_ = Receive(t.Context(), dir, strings.NewReader(stream[:strings.Index(stream, end)+len(end)]), func(Commit) {}) // fails when the truncated stream ends
+		receiver := Receiver{Dir: dir, Stored: func(Commit) error { return nil }}
+		_ = receiver.From(t.Context(), strings.NewReader(stream[:strings.Index(stream, end)+len(end)])) // fails when the truncated stream ends
 		b, err := os.ReadFile(filepath.Join(dir, "blob"))
 		if whole := end == "def"; whole && string(b) != "abcdef" || !whole && !os.IsNotExist(err) {
 			t.Errorf("cut behind %q: the file is %q, %v", end, b, err)

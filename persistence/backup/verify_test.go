@@ -47,7 +47,7 @@ func wantScrub(t *testing.T, l Location, dir string, backups, repaired, damaged 
 func wantRestored(t *testing.T, place, rel, want string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "new")
-	if _, err := Restore(t.Context(), place, "", dir); err != nil {
+	if _, err := Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Dir: dir}); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile(filepath.Join(dir, rel)); err != nil || string(got) != want {
@@ -195,7 +195,7 @@ func TestBadBackupReplacesNothing(t *testing.T) {
 	wantError(t, err, "as it was written")
 
 	broken := filepath.Join(t.TempDir(), "broken")
-	if _, err := Restore(t.Context(), l.Place, "", broken); err != nil {
+	if _, err := Restore(t.Context(), RestoreConfig{Location: Location{Place: l.Place}, Dir: broken}); err != nil {
 		t.Fatal(err)
 	}
 	b, err := os.ReadFile(filepath.Join(broken, "journal.db"))
@@ -224,7 +224,7 @@ func TestRotInTheDataDirectory(t *testing.T) {
 		}
 	}
 	l, into := Location{Place: place}, t.TempDir()
-	if r, err := RestoreWith(t.Context(), RestoreConfig{Location: l, Dir: into}); err == nil || !r.Usable || len(r.Damaged) != 1 || r.Damaged[0].Path != fresh {
+	if r, err := Restore(t.Context(), RestoreConfig{Location: l, Dir: into}); err == nil || !r.Usable || len(r.Damaged) != 1 || r.Damaged[0].Path != fresh {
 		t.Errorf("the restore: %+v, %v", r, err)
 	}
 	if b, err := os.ReadFile(filepath.Join(into, old)); string(b) != "old result" {

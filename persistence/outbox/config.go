@@ -49,13 +49,6 @@ type Config struct {
 	Barrier func(context.Context) error
 	// Batch is how many events are delivered at a time. 0 means 256.
 	Batch int
-	// GiveWay throttles the relay in favor of the journal's writers. While it delivers full
-	// batches of events younger than GiveWay, it works only a quarter of the time. Older
-	// events, as after an outage, are delivered at full speed. 0 means no throttling.
-	//
-	// Deprecated: Leave it 0. A throttled relay delays subscribers and must read its events
-	// from disk again, which costs more than it saves.
-	GiveWay time.Duration
 	// Gather is the minimum interval between deliveries, unless a full batch is waiting. Under steady load, it lets
 	// many events share one disk flush in the sink. After an idle period, the first event is delivered immediately.
 	// 0 means no delay.

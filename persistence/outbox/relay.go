@@ -142,14 +142,10 @@ func (r *Relay) relay(ctx context.Context) error {
 				return err
 			}
 		}
-		began := time.Now()
 		if err := r.cfg.Sink.Deliver(ctx, page.Events); err != nil {
 			return err
 		}
 		last := &page.Events[len(page.Events)-1]
-		if r.cfg.GiveWay > 0 && len(page.Events) == r.cfg.Batch && r.cfg.Now().Sub(last.TS) < r.cfg.GiveWay {
-			_ = retry.Sleep(ctx, 3*time.Since(began))
-		}
 		r.deliveredAt = time.Now()
 		pos = entropy.Position{Epoch: r.cfg.Source.Epoch(), Seq: last.Seq}
 		r.advanced(pos, len(page.Events), last.TS)

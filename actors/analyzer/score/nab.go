@@ -85,33 +85,6 @@ func NAB(set []Series, p Profile, threshold float64) NABResult {
 	return r
 }
 
-// BestNAB returns the result at the threshold that gives the highest score on the set. The published scores were
-// obtained the same way, with a single threshold tuned on the data being scored.
-func BestNAB(set []Series, p Profile) NABResult {
-	rows, windows := scorable(set, p)
-	slices.SortStableFunc(rows, func(a, b row) int { return cmpFloat(b.score, a.score) })
-	best := make([]float64, windows+1)
-	for i := 1; i <= windows; i++ {
-		best[i] = -p.FN
-	}
-	at, top := math.Inf(1), sum(best)
-	now := top
-	for i, x := range rows {
-		if x.window > 0 {
-			if x.worth > best[x.window] {
-				now += x.worth - best[x.window]
-				best[x.window] = x.worth
-			}
-		} else {
-			now += x.worth
-		}
-		if last := i == len(rows)-1 || rows[i+1].score != x.score; last && now > top {
-			at, top = x.score, now
-		}
-	}
-	return NAB(set, p, at)
-}
-
 func normalized(raw float64, windows int, p Profile) float64 {
 	if windows == 0 {
 		return 0

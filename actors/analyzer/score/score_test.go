@@ -57,24 +57,6 @@ func TestNABWindowBetweenRows(t *testing.T) {
 	}
 }
 
-// proves E-7: BestNAB finds the same threshold as an exhaustive search.
-func TestBestNABAgainstScan(t *testing.T) {
-	scores := map[int]float64{}
-	for i := range 1000 {
-		scores[i] = float64((i*7919)%101) / 100
-	}
-	set := []Series{series(1000, scores, [2]int{300, 360}, [2]int{700, 790}), series(1000, scores, [2]int{500, 599})}
-	for _, p := range Profiles {
-		best := math.Inf(-1)
-		for i := range 102 {
-			best = max(best, NAB(set, p, float64(i)/100).Score)
-		}
-		if got := BestNAB(set, p).Score; math.Abs(got-best) > 1e-9 {
-			t.Errorf("%s: %.6f, a scan finds %.6f", p.Name, got, best)
-		}
-	}
-}
-
 // proves E-7: detections and true changes are matched one to one, with as many matches as possible.
 func TestDriftMatching(t *testing.T) {
 	tests := []struct {

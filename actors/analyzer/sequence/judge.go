@@ -36,12 +36,6 @@ type HeldOut struct {
 	Cases [][]string // the held-out fold
 }
 
-// NewJudge learns from normal cases.
-func NewJudge(c Config, normal [][]string) *Judge {
-	j, _ := CrossValidate(c, normal)
-	return j
-}
-
 // CrossValidate returns a judge trained on all the normal cases, and one per fold trained without that fold. All share
 // the same thresholds. The held-out judges estimate the false alarm rate when no other normal cases are available.
 func CrossValidate(c Config, normal [][]string) (*Judge, []HeldOut) {

@@ -130,7 +130,7 @@ func TestDrift(t *testing.T) {
 // or as a whole.
 func TestJudge(t *testing.T) {
 	r := stat.NewRand(3)
-	j := NewJudge(Config{}, process(r, 3000, 0.5))
+	j, _ := CrossValidate(Config{}, process(r, 3000, 0.5))
 	wrong := 0
 	for _, c := range process(r, 3000, 0.5) {
 		if j.Excess(c) > 0 {

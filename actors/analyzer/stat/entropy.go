@@ -2,34 +2,6 @@ package stat
 
 import "math"
 
-// Entropy returns Shannon's plug-in entropy of counts, in bits: H = -sum p log2 p (Shannon 1948). Counts may be
-// fractional; those that are not positive are ignored. The entropy of an empty sample is 0.
-//
-// Invariant: 0 <= H <= log2(number of positive counts).
-func Entropy(counts []float64) float64 {
-	var n, s float64
-	for _, c := range counts {
-		if c > 0 {
-			n += c
-			s += c * math.Log2(c)
-		}
-	}
-	if n <= 0 {
-		return 0
-	}
-	return max(0, math.Log2(n)-s/n)
-}
-
-// MillerMadow returns the plug-in entropy plus the first-order correction of its bias, (K-1) / (2 n ln 2) bits for K outcomes
-// seen in n observations (Miller 1955). The formula is simple enough for SQL queries to compute the same value.
-func MillerMadow(counts []float64) float64 {
-	n, k := total(counts)
-	if n <= 0 {
-		return 0
-	}
-	return Entropy(counts) + float64(k-1)/(2*n*math.Ln2)
-}
-
 // Grassberger returns the entropy in bits by Grassberger's estimator of 2003
 // (arXiv physics/0307138): H = ln N - (1/N) sum n_i G(n_i), with
 // G(n) = psi(n) + (-1)^n/2 (psi((n+1)/2) - psi(n/2)). Its bias at 20
@@ -104,18 +76,6 @@ func Surprisal(p float64) float64 {
 // MaxBits bounds every surprisal, so that one impossible event does not
 // outrank everything else for ever.
 const MaxBits = 64
-
-// JensenShannon returns the weighted Jensen-Shannon divergence of two vectors of counts over the same outcomes, in bits
-// (Lin 1991). This is the entropy of the pooled counts minus the mean of the two entropies, weighted by sample size.
-// Multiplying it by 2 ln 2 and by the number of observations gives the two-sample G statistic.
-func JensenShannon(a, b []float64) float64 {
-	na, _ := total(a)
-	nb, _ := total(b)
-	if na <= 0 || nb <= 0 {
-		return 0
-	}
-	return weightedJS(a, b, 1/(na+nb), 1/(na+nb), na/(na+nb))
-}
 
 // Divergence returns the Jensen-Shannon divergence of two distributions given
 // as counts, each weighing one half, in bits.

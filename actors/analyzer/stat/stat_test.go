@@ -37,9 +37,8 @@ func TestEntropyKnownAnswers(t *testing.T) {
 		{"97 alike", slices.Repeat([]float64{2}, 97), math.Log2(97)},
 	}
 	for _, tt := range tests {
-		near(t, tt.name, Entropy(tt.counts), tt.want, 1e-9)
+		near(t, tt.name, plugIn(tt.counts), tt.want, 1e-9)
 	}
-	near(t, "Miller-Madow", MillerMadow([]float64{4, 2, 2}), 1.5+2/(16*math.Ln2), 1e-9)
 	// For p = 1/2, 1/4, 1/4, the sum of p*(log2 p)^2 is 2.5 and H is 1.5, so the variance is (2.5 - 1.5^2) / 8.
 	near(t, "variance", EntropyVariance([]float64{4, 2, 2}), 0.25/8, 1e-12)
 	near(t, "variance of alike", EntropyVariance([]float64{3, 3, 3}), 0, 1e-12)
@@ -47,12 +46,12 @@ func TestEntropyKnownAnswers(t *testing.T) {
 	near(t, "Grassberger of singletons", Grassberger([]float64{1, 1, 1, 1}), (math.Log(4)+0.57721566490153286+math.Ln2)/math.Ln2, 1e-9)
 }
 
-// proves E-2: with 20 observations, the Grassberger and Miller-Madow corrections each remove most of the bias of the
+// proves E-2: with 20 observations, the Grassberger correction removes most of the bias of the
 // uncorrected entropy estimate.
 func TestCorrectionsRemoveBias(t *testing.T) {
 	p := []float64{8, 7, 6, 5, 4, 3, 2, 2, 1, 1, 1}
-	truth, r := Entropy(p), NewRand(1)
-	var plug, mm, gr float64
+	truth, r := plugIn(p), NewRand(1)
+	var plug, gr float64
 	const reps = 4000
 	for range reps {
 		counts := make([]float64, len(p))
@@ -64,12 +63,11 @@ func TestCorrectionsRemoveBias(t *testing.T) {
 			}
 			counts[i]++
 		}
-		plug += (Entropy(counts) - truth) / reps
-		mm += (MillerMadow(counts) - truth) / reps
+		plug += (plugIn(counts) - truth) / reps
 		gr += (Grassberger(counts) - truth) / reps
 	}
-	if plug > -0.2 || math.Abs(mm) > math.Abs(plug)/2 || math.Abs(gr) > math.Abs(plug)/5 {
-		t.Errorf("bias of the plug-in %.3f, Miller-Madow %.3f, Grassberger %.3f bits", plug, mm, gr)
+	if plug > -0.2 || math.Abs(gr) > math.Abs(plug)/5 {
+		t.Errorf("bias of the plug-in %.3f, Grassberger %.3f bits", plug, gr)
 	}
 }
 
@@ -123,7 +121,7 @@ func TestEntropyProperties(t *testing.T) {
 			return v
 		}
 		a, b := draw("a"), draw("b")
-		h := Entropy(a)
+		h := plugIn(a)
 		_, k := total(a)
 		if h < 0 || h > math.Log2(float64(max(1, k)))+1e-9 {
 			t.Fatalf("H = %v of %d outcomes", h, k)
@@ -145,7 +143,7 @@ func TestEntropyProperties(t *testing.T) {
 				g += 2 * b[i] * math.Log(b[i]*(na+nb)/((a[i]+b[i])*nb))
 			}
 		}
-		if want := 2 * math.Ln2 * (na + nb) * JensenShannon(a, b); math.Abs(g-want) > 1e-6 {
+		if want := 2 * math.Ln2 * (na + nb) * jensenShannon(a, b); math.Abs(g-want) > 1e-6 {
 			t.Fatalf("G = %v, from the divergence %v", g, want)
 		}
 	})
@@ -173,4 +171,34 @@ func TestRand(t *testing.T) {
 	}
 	near(t, "mean", mean, 0, 0.03)
 	near(t, "variance", square, 1, 0.04)
+}
+
+// plugIn returns Shannon's plug-in entropy of counts, in bits: H = -sum p log2 p (Shannon 1948). Counts may be
+// fractional; those that are not positive are ignored. The entropy of an empty sample is 0.
+//
+// Invariant: 0 <= H <= log2(number of positive counts).
+func plugIn(counts []float64) float64 {
+	var n, s float64
+	for _, c := range counts {
+		if c > 0 {
+			n += c
+			s += c * math.Log2(c)
+		}
+	}
+	if n <= 0 {
+		return 0
+	}
+	return max(0, math.Log2(n)-s/n)
+}
+
+// jensenShannon returns the weighted Jensen-Shannon divergence of two vectors of counts over the same outcomes, in bits
+// (Lin 1991). This is the entropy of the pooled counts minus the mean of the two entropies, weighted by sample size.
+// Multiplying it by 2 ln 2 and by the number of observations gives the two-sample G statistic.
+func jensenShannon(a, b []float64) float64 {
+	na, _ := total(a)
+	nb, _ := total(b)
+	if na <= 0 || nb <= 0 {
+		return 0
+	}
+	return weightedJS(a, b, 1/(na+nb), 1/(na+nb), na/(na+nb))
 }

@@ -28,14 +28,7 @@ type Alarms [settings][]entropy.Deviation
 // imported is the receipt time of all events. It is later than any event time.
 var imported = time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// Analyze processes events as a control plane would on import, and returns the alarms that it would list afterward.
-func Analyze(events iter.Seq[entropy.Event]) Alarms {
-	o := live.NewOffline(live.Config{}, imported)
-	analyze(o, events)
-	return Alarms{o.Alarms(entropy.DeviationFilter{Bounded: true, Recent: true}), o.Alarms(entropy.DeviationFilter{Bounded: true, Sensitive: true, Recent: true})}
-}
-
-// Raised analyzes events like [Analyze], but returns every alarm that was raised, oldest first, including those that
+// Raised analyzes events as a control plane would on import, and returns every alarm that was raised, oldest first, including those that
 // were withdrawn later. The alarm scores in this file are based on this list.
 func Raised(events iter.Seq[entropy.Event]) (alarms Alarms) {
 	var all []entropy.Deviation

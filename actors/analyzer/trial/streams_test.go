@@ -2,6 +2,7 @@ package trial
 
 import (
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/generate"
+	"github.com/entropy-fabric/entropy/actors/analyzer/live"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -34,7 +36,7 @@ func (s *stream) lognormal(median, sigma float64) float64 {
 
 func (s *stream) alarms() Alarms {
 	ByTime(s.events)
-	return Analyze(slices.Values(s.events))
+	return listed(slices.Values(s.events))
 }
 
 func told(all []entropy.Deviation) (lines []string) {
@@ -213,7 +215,7 @@ func alarmsAtQuarterEnd(t *testing.T) []entropy.Deviation {
 	firm := generate.Firm{Seed: 1, Start: time.Date(2026, 2, 23, 0, 0, 0, 0, time.UTC), Days: firmWarm + 10}
 	warmed := firm.Start.Add(firmWarm * day)
 	counted := 0
-	found := Analyze(func(yield func(entropy.Event) bool) {
+	found := listed(func(yield func(entropy.Event) bool) {
 		for e := range firm.Events() {
 			attrs := map[string]any{}
 			if e.Took > 0 {
@@ -234,4 +236,11 @@ func alarmsAtQuarterEnd(t *testing.T) []entropy.Deviation {
 		t.Errorf("only %d events after the warm-up", counted)
 	}
 	return slices.DeleteFunc(found[Quiet], func(d entropy.Deviation) bool { return d.At.Before(warmed) })
+}
+
+// listed processes events as a control plane would on import, and returns the alarms that it would list afterward.
+func listed(events iter.Seq[entropy.Event]) Alarms {
+	o := live.NewOffline(live.Config{}, imported)
+	analyze(o, events)
+	return Alarms{o.Alarms(entropy.DeviationFilter{Bounded: true, Recent: true}), o.Alarms(entropy.DeviationFilter{Bounded: true, Sensitive: true, Recent: true})}
 }

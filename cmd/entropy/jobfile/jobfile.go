@@ -22,16 +22,6 @@ import (
 // MaxSize bounds a job file, in bytes.
 const MaxSize = yamlfile.MaxSize
 
-// MaxNodes limits the values in a job file. A value counts once for each alias that repeats it.
-//
-// Deprecated: [Read] enforces the limit and names it in its error.
-const MaxNodes = yamlfile.MaxNodes
-
-// MaxDepth limits the nesting of lists and maps in a job file.
-//
-// Deprecated: [Read] enforces the limit and names it in its error.
-const MaxDepth = yamlfile.MaxDepth
-
 // Job is one job or array in a job file. Zero values have the same meaning as in [entropy.JobSpec] and
 // [entropy.Submission].
 type Job struct {

@@ -72,7 +72,7 @@ func backupCommand(a *cli.App) *cobra.Command {
 			return cli.Usagef("--keep must not be negative").WithHint("omit it to keep all backups")
 		}
 		p := a.NewProgress(0, 0)
-		r, err := fabric.BackupWith(ctx, fabric.BackupRequest{Dir: data, Place: to, KeyFile: keyFile, Keep: keep,
+		r, err := fabric.Backup(ctx, fabric.BackupRequest{Dir: data, Place: to, KeyFile: keyFile, Keep: keep,
 			Init: initialize, Repair: repair, Version: a.Version, Progress: func(n int64) { p.Add(0, n) }})
 		p.Clear()
 		if err != nil || a.Env(adviceVariable) != "" { // a backup as root may succeed where the service's own would fail

@@ -64,7 +64,7 @@ func restoreCommand(a *cli.App) *cobra.Command {
 			return cli.Usagef("--data is required").WithHint("name a new or empty directory, as in --data /var/lib/entropy-restored")
 		}
 		conf.Place = args[0]
-		r, err := fabric.RestoreWith(ctx, conf)
+		r, err := fabric.Restore(ctx, conf)
 		if !r.Usable {
 			return err
 		}

@@ -123,7 +123,7 @@ const standbyStartGrace = 3 * time.Second
 func replicate(ctx context.Context, a *cli.App, client *entropy.Client, conf fabric.ControlConfig) error {
 	defer time.AfterFunc(standbyStartGrace, func() { systemd.Ready(ctx) }).Stop()
 	said, failing := time.Time{}, ""
-	return fabric.RunStandbyWith(ctx, client, conf, func(c backup.Commit, err error) {
+	return fabric.RunStandby(ctx, client, conf, func(c backup.Commit, err error) {
 		now := a.Now()
 		switch {
 		case err != nil && err.Error() != failing:
