@@ -150,13 +150,13 @@ func (l *randomLab) filter() (f entropy.JobFilter) {
 	return f
 }
 
-func (l *randomLab) checkListings(when string, sorts ...string) {
+func (l *randomLab) checkListings(when string) {
 	var jobs []*entropy.Job
 	noError(l.T, l.j.EachJob(bg, func(_ int64, j *entropy.Job) { jobs = append(jobs, j) }))
 	for range testenv.Count(40, 500) {
 		q := RowQuery{Filter: l.filter(), Collapse: l.rng.IntN(2) == 0, Ascending: l.rng.IntN(2) == 0, Now: l.now,
-			Sort: oneOf(l.rng, sorts...)}
-		q.Filter.Group = l.j.format >= groupsFormat && l.rng.IntN(3) > 0
+			Sort: oneOf(l.rng, "", "name", "state", "owner", "duration")}
+		q.Filter.Group = l.rng.IntN(3) > 0
 		var got []entropy.JobID
 		for more := true; more && len(got) <= len(jobs); {
 			rows, err := l.j.Rows(bg, q)
@@ -177,7 +177,7 @@ func (l *randomLab) checkListings(when string, sorts ...string) {
 
 func (l *randomLab) check(when string) {
 	verifiedFile(l, l.j.path)
-	l.checkListings(when, "", "name", "state", "owner", "duration")
+	l.checkListings(when)
 	for _, by := range []string{"user", "tenant", "queue", "worker"} {
 		q := service.UsageQuery{By: by, Tenant: oneOf(l.rng, "", "lab"), Since: epoch0.Add(time.Duration(l.rng.IntN(20)) * time.Hour)}
 		want, _ := accounting.NewReport(q, l.now)
@@ -222,8 +222,11 @@ func TestRowsEqualAReplay(t *testing.T) {
 		verifiedFile(t, cfg.Path)
 		old, err := newReader(bg, cfg.Path)
 		noError(t, err)
-		l.j = &Journal{Reader: old}
-		l.checkListings("before the migration", "")
+		if n, err := old.CountJobs(bg, entropy.JobFilter{}); err != nil || n != int64(len(l.jobs)) {
+			t.Errorf("%d of %d jobs before the migration: %v", n, len(l.jobs), err)
+		}
+		_, err = old.Jobs(bg, entropy.JobFilter{Search: "job"})
+		wantCode(t, err, entropy.CodeInvalid)
 		noError(t, old.Close())
 		l.j = open(t, cfg)
 		l.check("after the migration")

@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql/driver"
 	"fmt"
-	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -76,15 +75,6 @@ func parseCursor(s string) (int64, error) {
 
 // CountJobs returns the number of jobs that match the filter, ignoring its Limit and Cursor.
 func (r *Reader) CountJobs(ctx context.Context, f entropy.JobFilter) (n int64, err error) {
-	if q := (&RowQuery{Filter: f}); r.mustReplay(q) {
-		q.Filter.Limit = math.MaxInt
-		err = r.snapshot(ctx, func(c *conn) error {
-			found, err := replayRows(ctx, c, q)
-			n = int64(len(found))
-			return err
-		})
-		return n, err
-	}
 	err = r.eachMatch(ctx, &f, "count(*)", func(row []driver.Value) error {
 		n += num(row[0])
 		return nil

@@ -38,9 +38,6 @@ type Row struct {
 
 // Rows returns the next page of a job list. A page with fewer rows than the limit is the last.
 func (r *Reader) Rows(ctx context.Context, q RowQuery) (rows []Row, err error) {
-	if !r.backfilled && q.Sort != "" || r.format < groupsFormat && q.groups() {
-		return nil, errNotBackfilled
-	}
 	err = r.snapshot(ctx, func(c *conn) error {
 		found, err := r.findRows(ctx, c, &q)
 		if err != nil {
@@ -100,8 +97,8 @@ func (q *RowQuery) firstPage(found []match) []match {
 
 // findRows returns the rows of a page, in order.
 func (r *Reader) findRows(ctx context.Context, c *conn, q *RowQuery) (found []match, err error) {
-	if r.mustReplay(q) {
-		return replayRows(ctx, c, q)
+	if !r.backfilled && (q.Sort != "" || q.collapses()) || r.format < groupsFormat && q.groups() {
+		return nil, errNotBackfilled
 	}
 	p, err := r.plan(ctx, c, &q.Filter)
 	if err == nil && sortFields[q.Sort] != byNothing {

@@ -168,6 +168,9 @@ var errNotBackfilled = entropy.Errorf(entropy.CodeInvalid, "this query requires 
 
 // plan prepares a filter. It converts the filter's times to bounds of the ordinal.
 func (r *Reader) plan(ctx context.Context, c *conn, f *entropy.JobFilter) (p plan, err error) {
+	if !r.backfilled && (f.User != "" || f.Search != "") {
+		return p, errNotBackfilled
+	}
 	p = plan{f: f, base: filterQuery(f), backfilled: r.backfilled}
 	if f.Labels[jobs.LabelRetryOf] != "" { // an array has few retries, but finding a bound reads every hour since its submission
 		return p, nil
