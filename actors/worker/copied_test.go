@@ -56,10 +56,10 @@ func TestSeparateCopy(t *testing.T) {
 				check(os.RemoveAll(original))
 			}
 			first := start(copied)
-			jobs, err := guards.Jobs(copied)
+			g, err := guards.Read(copied)
 			check(err)
-			if (first == id) != c.keeps || (jobs != "") != c.keeps || start(copied) != first {
-				t.Errorf("the copy has spool %s and jobs in %q; the original has spool %s", first, jobs, id)
+			if (first == id) != c.keeps || (g.Jobs != "") != c.keeps || start(copied) != first {
+				t.Errorf("the copy has spool %s and jobs in %q; the original has spool %s", first, g.Jobs, id)
 			}
 		})
 	}

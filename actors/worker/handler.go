@@ -3,16 +3,13 @@ package worker
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"log/slog"
 	"sync/atomic"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/handler"
 )
 
 // Handler runs a job in the worker's process. Each call has its own goroutine, and the node's slots limit the number
@@ -94,20 +91,4 @@ func (r *Run) Report(p jobs.Progress) {
 type report struct {
 	jobs.Progress
 	changes int64
-}
-
-// Permanent wraps an error so that the job fails without being retried.
-func Permanent(err error) error { return handler.Permanent(err) }
-
-// WithExitCode attaches an exit code to err, which the job's retry policy can match. Other errors have exit code 1.
-func WithExitCode(err error, code int) error { return handler.WithExitCode(err, code) }
-
-// RetryAfter wraps an error so that the next attempt starts after d, at most a day, instead of after the retry
-// policy's backoff. Use it when a service specifies a retry time, as in an HTTP Retry-After header.
-func RetryAfter(err error, d time.Duration) error { return handler.RetryAfter(err, d) }
-
-// Snooze returns an error that ends the attempt without counting it toward the retry limit. The next attempt starts
-// after d, at most a day. A job that may not be retried fails.
-func Snooze(d time.Duration) error {
-	return handler.Snooze(errors.New("it asked to run again later"), d)
 }

@@ -251,6 +251,6 @@ func (n *Node) openCache() (err error) {
 		}
 	}
 	n.planning = make(chan struct{}, planners)
-	n.cache, err = cache.OpenConfig(conf)
+	n.cache, err = cache.Open(conf)
 	return err
 }

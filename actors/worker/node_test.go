@@ -24,6 +24,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/bootclock"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 )
@@ -423,7 +424,7 @@ func TestHandlerFailures(t *testing.T) {
 		f.startNode(Config{Handlers: map[string]Handler{
 			"panic":     func(context.Context, *Run) (any, error) { panic("boom") },
 			"error":     func(context.Context, *Run) (any, error) { return nil, errors.New("no luck") },
-			"permanent": func(context.Context, *Run) (any, error) { return nil, Permanent(errors.New("never")) },
+			"permanent": func(context.Context, *Run) (any, error) { return nil, handler.Permanent(errors.New("never")) },
 			"large":     func(context.Context, *Run) (any, error) { return strings.Repeat("x", jobs.MaxResult), nil },
 			"nojson":    func(context.Context, *Run) (any, error) { return func() {}, nil },
 			"echo": func(_ context.Context, r *Run) (any, error) {

@@ -281,19 +281,6 @@ func (a *Array) Job(t *ArrayTally) *Job {
 	return j
 }
 
-// ParseDependency reads "JOB", "JOB:failure" or "JOB:end".
-func ParseDependency(s string) (Dependency, error) {
-	id, on, _ := strings.Cut(s, ":")
-	d := Dependency{Job: core.JobID(id), On: on}
-	if on == OnSuccess {
-		d.On = ""
-	}
-	if on != "" && on != OnSuccess && d.NeedsSuccess() {
-		return d, core.Errorf(core.CodeInvalid, "invalid dependency %.80q: the condition after the colon must be success, failure or end", s)
-	}
-	return d, core.ValidateID("dependency", id)
-}
-
 // ArrayMember identifies a job's position in an array.
 type ArrayMember struct {
 	Of    core.JobID `json:"of"`    // the array's ID; the member's is Of.Index

@@ -236,11 +236,6 @@ func (c GiveBack) decide(j *Job, now time.Time) (Decision, error) {
 	return d, nil
 }
 
-// Release is the former name of [GiveBack].
-//
-// Deprecated: use GiveBack. To end a hold, call Service.Release.
-type Release = GiveBack
-
 // Cancel cancels a job. A running or granted job ends only when its worker confirms or its lease ends.
 type Cancel struct {
 	Message   string

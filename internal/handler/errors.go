@@ -37,9 +37,6 @@ func Permanent(err error) error {
 	return mark(err, func(e *exitError) { e.permanent, e.after = true, 0 })
 }
 
-// WithExitCode gives an error an exit code other than 1.
-func WithExitCode(err error, code int) error { return mark(err, func(e *exitError) { e.code = code }) }
-
 // RetryAfter marks an error after which the next attempt waits for d.
 func RetryAfter(err error, d time.Duration) error {
 	return mark(err, func(e *exitError) { e.permanent, e.after = false, d })

@@ -58,7 +58,7 @@ func TestAResultIsMovedOnlyIfItsJobCannotChangeIt(t *testing.T) {
 			return err
 		},
 	} {
-		c, err := Open(t.TempDir(), 1<<30)
+		c, err := Open(Config{Dir: t.TempDir(), Limit: 1 << 30})
 		p := produce(t, 1)
 		succeed(t, errors.Join(err, prepare(&p), p.adoptInto(c)))
 		if moved := linked(c.path(p.SHA256)); moved != (name == "moved") || !p.cachedIn(c) {
@@ -68,7 +68,7 @@ func TestAResultIsMovedOnlyIfItsJobCannotChangeIt(t *testing.T) {
 }
 
 func TestAResultCannotTakeAnotherHash(t *testing.T) {
-	c, err := Open(t.TempDir(), 1<<30)
+	c, err := Open(Config{Dir: t.TempDir(), Limit: 1 << 30})
 	succeed(t, err)
 	p := produce(t, 1)
 	p.SHA256 = produce(t, 2).SHA256
@@ -79,7 +79,7 @@ func TestAResultCannotTakeAnotherHash(t *testing.T) {
 }
 
 func TestResultsKeepTheLimit(t *testing.T) {
-	c, err := Open(t.TempDir(), 2*tree.LargeFile)
+	c, err := Open(Config{Dir: t.TempDir(), Limit: 2 * tree.LargeFile})
 	x, y, z := produce(t, 1), produce(t, 2), produce(t, 3)
 	succeed(t, errors.Join(err, x.adoptInto(c), y.adoptInto(c), z.adoptInto(c)))
 	if c.size != c.conf.Limit || x.cachedIn(c) || !y.cachedIn(c) || !z.cachedIn(c) {

@@ -81,11 +81,8 @@ type entry struct {
 	checked  time.Time  // when its hash last matched; zero after a restart
 }
 
-// Open opens the cache in dir, creating the directory if needed. The limit is in bytes.
-func Open(dir string, limit int64) (*Cache, error) { return OpenConfig(Config{Dir: dir, Limit: limit}) }
-
-// OpenConfig opens a cache.
-func OpenConfig(conf Config) (*Cache, error) {
+// Open opens a cache, and creates its directory if needed.
+func Open(conf Config) (*Cache, error) {
 	if err := os.MkdirAll(conf.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("make input cache: %w", err)
 	}

@@ -33,7 +33,7 @@ func (s *source) open(context.Context, string) (io.ReadCloser, error) {
 // proves J-15: content is downloaded once for all callers, is verified, and is still cached after a restart.
 func TestFetchedOnceAndKept(t *testing.T) {
 	dir := t.TempDir()
-	c, err := Open(dir, 1<<20)
+	c, err := Open(Config{Dir: dir, Limit: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestFetchedOnceAndKept(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if c, err = Open(dir, 1<<20); err != nil {
+	if c, err = Open(Config{Dir: dir, Limit: 1 << 20}); err != nil {
 		t.Fatal(err)
 	}
 	if _, _, err := c.Get(t.Context(), hash("data"), 4, s.open); err != nil || s.asked.Load() != 1 {
@@ -64,7 +64,7 @@ func TestFetchedOnceAndKept(t *testing.T) {
 // proves J-15: a download with the wrong hash or size is rejected and not cached. A later, correct download is accepted.
 func TestWrongContentIsRefused(t *testing.T) {
 	dir := t.TempDir()
-	c, err := Open(dir, 1<<20)
+	c, err := Open(Config{Dir: dir, Limit: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +86,7 @@ func TestWrongContentIsRefused(t *testing.T) {
 
 // proves J-15 (bounded): the least recently used entry is evicted first, and an entry in use is never evicted.
 func TestEviction(t *testing.T) {
-	c, err := Open(t.TempDir(), 10)
+	c, err := Open(Config{Dir: t.TempDir(), Limit: 10})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ func TestAFullDiskEvictsBelowTheLimit(t *testing.T) {
 	if err := os.WriteFile(file, []byte("idle"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c, err := Open(filepath.Dir(file), 1<<30)
+	c, err := Open(Config{Dir: filepath.Dir(file), Limit: 1 << 30})
 	if err != nil {
 		t.Fatal(err)
 	}

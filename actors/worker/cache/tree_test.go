@@ -59,7 +59,7 @@ func (o *origin) unpackFiles(t *testing.T, c *Cache, names ...string) workspace.
 
 func openWith(t *testing.T, conf Config) *Cache {
 	t.Helper()
-	c, err := OpenConfig(conf)
+	c, err := Open(conf)
 	if err != nil {
 		t.Fatal(err)
 	}

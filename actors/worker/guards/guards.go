@@ -67,15 +67,6 @@ func Read(dir string) (g Guards, err error) {
 	return g, nil
 }
 
-// Jobs returns the parent directory of the jobs' workspaces; "" means the worker's directory.
-func Jobs(dir string) (string, error) {
-	g, err := Read(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		err = nil
-	}
-	return g.Jobs, err
-}
-
 // Homes returns the parent directory of the users' homes. Unlike Jobs, which must be set, it has the same name on every worker.
 func (g Guards) Homes() string {
 	return cmp.Or(g.OldHomes, filepath.Join(filepath.Dir(g.Jobs), "entropy-homes"))

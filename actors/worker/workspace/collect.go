@@ -10,19 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 )
 
-type (
-	// Wanted selects the files of a run to collect.
-	Wanted = collect.Wanted
-	// Found lists the collected files.
-	Found = collect.Found
-)
-
-// ErrMissing means that [Collect] did not find a requested file. A rerun would fail the same way.
-var ErrMissing = collect.ErrMissing
-
-// Collect finds a run's artifacts and computes their digests. If a requested file is missing, it returns [ErrMissing]
-// along with the files that it found.
-func Collect(ctx context.Context, w Wanted) (Found, error) { return collect.Find(ctx, w) }
+// Wanted selects the files of a run to collect.
+type Wanted = collect.Wanted
 
 // Gather adds the artifacts in the directories of w to a run's exit. An error means that ctx ended; the exit is then
 // unchanged.

@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/files/collect"
 )
 
 // site holds the directories of a run under test.
@@ -45,10 +46,10 @@ func (s *site) write(dir string, names ...string) {
 	}
 }
 
-func (s *site) collect(w Wanted, globs ...string) (names []string, found Found, err error) {
+func (s *site) collect(w Wanted, globs ...string) (names []string, found collect.Found, err error) {
 	s.t.Helper()
 	w.Workdir, w.Artifacts, w.Globs = s.work, s.art, globs
-	found, err = Collect(s.t.Context(), w)
+	found, err = collect.Find(s.t.Context(), w)
 	for i, a := range found.Artifacts {
 		names = append(names, a.Name)
 		f, err := Open(found.Files[i])
@@ -89,7 +90,7 @@ func TestOddFilesAreLeftOut(t *testing.T) {
 	}
 	for _, glob := range []string{"out/pipe", "out/passwd", "out/dang*", "out/none", "none/*", "{out/good.txt,out/none}", "good.txt/"} {
 		_, _, err := s.collect(Wanted{}, glob)
-		if !errors.Is(err, ErrMissing) {
+		if !errors.Is(err, collect.ErrMissing) {
 			t.Errorf("%s: %v, and not that it is missing", glob, err)
 		}
 		if _, _, err := s.collect(Wanted{Failed: true}, glob); err != nil {

@@ -79,20 +79,6 @@ func (r *Root) Make(id entropy.AssignmentID) (Dir, error) {
 	return d, d.Make()
 }
 
-// Owner identifies the tenant and account whose job uses a directory.
-//
-// Deprecated: A Root does not reuse directories, so it needs no owner.
-type Owner struct {
-	Tenant  string
-	UID     int  // 0 for the worker's account, and with OwnUser
-	OwnUser bool // each job gets a temporary account
-}
-
-// MakeFor makes the workspace of an assignment.
-//
-// Deprecated: Use [Root.Make].
-func (r *Root) MakeFor(id entropy.AssignmentID, _ Owner) (Dir, error) { return r.Make(id) }
-
 // Remove removes the workspace and the temporary directory of an assignment.
 func (r *Root) Remove(id entropy.AssignmentID) error {
 	return errors.Join(r.RemoveTemp(id), r.Dir(id).Remove())
