@@ -200,3 +200,21 @@ func TestRestoresStoredBackup(t *testing.T) {
 		}
 	}
 }
+
+// proves P-4 (upgrades): remedies stay only suggested in a cluster that was created before they were automatic.
+func TestStoredClustersKeepTheirRemedies(t *testing.T) {
+	testenv.Integration(t)
+	t.Parallel()
+	for release, want := range map[string]bool{"38b9197": false, "0d14bba8": true} {
+		j, err := journal.Open(t.Context(), journal.Config{Path: filepath.Join(unpackStored(t, release, "data.tar.gz"), "cp", fabric.JournalFile)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if on, err := j.RemediesByDefault(t.Context()); err != nil || on != want {
+			t.Errorf("%s: automatic remedies are %t: %v", release, on, err)
+		}
+		if err := j.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -78,6 +78,16 @@ func continueStoredWork(t *testing.T, release string) *testbed.Bed {
 	defer admin.CloseIdle()
 	checkStoredSteps(t, admin, release)
 
+	runSteps(t, bed, []storedStep{
+		{"a search", "entropy jobs --search greet -q", "done-1"},
+		{"the usage", `entropy usage --since 2026-01-01 -o json | grep -qE '"attempts": ?[1-9]'`, ""},
+		{"the disk usage", "entropy files usage | grep -o ^done-1", "done-1"},
+		{"an artifact", "entropy artifacts get done-1 -O got >&2; cat got/out.txt", "ALPHA\nBETA"},
+		{"a saved login", `mkdir -p home/.config/entropy; umask 077
+			printf '{"server":"%s","token":"%s"}' $ENTROPY_SERVER $(cat alice.token) >home/.config/entropy/login.json
+			env -u ENTROPY_SERVER -u ENTROPY_TOKEN_FILE HOME=$PWD/home entropy whoami | grep -o alice | uniq`, "alice"},
+	})
+
 	bed.Sh("entropy cancel running-1 spooled-1 gpu-1")
 	bed.Worker("w2", "--slots 4 --limits off --run-as worker")
 	bed.Sh("entropy release actor-1 project-1 secret-1 shared-spec")
