@@ -6,7 +6,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
-	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/api/service"
@@ -97,8 +96,3 @@ func (m *Memory) Signal(_ context.Context, id entropy.JobID, _ jobs.SignalReques
 // Queries implements a journal's indexed queries by scanning every job: CountJobs, States, Members, Dependents,
 // EachBlocked and EachOpenArray. A test's in-memory journal embeds it and sets Each to an iterator over the jobs.
 type Queries = memjournal.Queries
-
-// SelectActions filters and paginates actions as a journal does. The input must be ordered oldest first.
-func SelectActions(all []*actions.Action, f entropy.ActionFilter) (entropy.ActionPage, error) {
-	return memjournal.SelectActions(all, f)
-}
