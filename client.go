@@ -119,10 +119,6 @@ func (c *Client) SetServer(server string) error { return c.transport.SetServer(s
 // CloseIdle closes the connections that no call is using.
 func (c *Client) CloseIdle() { c.transport.CloseIdle() }
 
-// APILevel returns the [core.Level] of the control plane that answered last. It makes no request, and known is
-// false until one has been answered.
-func (c *Client) APILevel() (level int, known bool) { return c.transport.APILevel() }
-
 // Saw sets the latest known journal position, which the client sends with each call. A control plane whose journal lacks that
 // position has outdated data, so it rejects the call. If the caller is an administrator, the control plane also stops.
 func (c *Client) Saw(pos Position) { c.transport.Saw(pos) }

@@ -48,7 +48,7 @@ func (c *Client) Receive(ctx context.Context, m jobs.MailQuery) (jobs.MailPage, 
 	m.Wait = min(m.Wait, service.MaxWait)
 	setWait(q, m.Wait)
 	header := http.Header{}
-	if m.Timeout != nil { // use a header, because older releases reject unknown query parameters
+	if m.Timeout != nil {
 		timeout := max(*m.Timeout, 0).String()
 		if m.Final {
 			timeout += ";final"

@@ -17,7 +17,7 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 	return fetch[Status](ctx, c, call{Method: "GET", Path: "/v1/status"})
 }
 
-// Attention implements [service.AttentionService]. Control planes of earlier releases answer CodeNotFound.
+// Attention implements [service.AttentionService].
 func (c *Client) Attention(ctx context.Context) (service.Attention, error) {
 	return fetch[service.Attention](ctx, c, call{Method: "GET", Path: "/v1/attention"})
 }

@@ -27,7 +27,7 @@ func (c *Client) Submit(ctx context.Context, subs []Submission) ([]SubmitResult,
 }
 
 // CheckSubmit is a dry run of Submit: it creates nothing, and fails if any job would be refused.
-// Inputs need not be uploaded. A control plane of an earlier release refuses it with CodeInvalid.
+// Inputs need not be uploaded.
 func (c *Client) CheckSubmit(ctx context.Context, subs []Submission) ([]SubmitResult, error) {
 	return c.submit(ctx, subs, url.Values{"dry_run": {"1"}})
 }
@@ -88,7 +88,7 @@ func (c *Client) Job(ctx context.Context, id JobID) (*Job, error) {
 }
 
 // ResolveJob returns the job or array that a number, a name or an ID means, as on the command line. Other methods take
-// only IDs. An ambiguous reference yields CodeConflict. A control plane of 0.5.0 or earlier always answers CodeNotFound.
+// only IDs. An ambiguous reference yields CodeConflict.
 func (c *Client) ResolveJob(ctx context.Context, ref jobs.Ref) (jobs.Resolved, error) {
 	q := url.Values{"ref": {ref.Text}, "unique": {strconv.FormatBool(ref.Unique)}, "optional": {strconv.FormatBool(ref.Optional)}}
 	return fetch[jobs.Resolved](ctx, c, call{Method: "GET", Path: "/v1/resolve", Query: q, Header: c.parentHeader(ctx)})
@@ -139,17 +139,7 @@ func (c *Client) Jobs(ctx context.Context, f JobFilter) (JobPage, error) {
 	if f.Group {
 		q.Set("group", "true")
 	}
-	list := call{Method: "GET", Path: "/v1/jobs", Query: q}
-	page, err := fetch[JobPage](ctx, c, list)
-	for _, optional := range [][]string{{"group"}, {"retries"}, {"omit_env", "fold"}, {"collapse"}} { // an older control plane refuses unknown parameters
-		if ErrorCode(err) == CodeInvalid && slices.ContainsFunc(optional, q.Has) {
-			for _, name := range optional {
-				q.Del(name)
-			}
-			page, err = fetch[JobPage](ctx, c, list)
-		}
-	}
-	return page, err
+	return fetch[JobPage](ctx, c, call{Method: "GET", Path: "/v1/jobs", Query: q})
 }
 
 // ArrayFailures groups the failed members of an array by cause. With retries, a member's retry counts in its place.
@@ -358,8 +348,7 @@ func (c *Client) waitSome(ctx context.Context, ids []JobID, query url.Values, de
 }
 
 // WithRetries returns a view of c in which Cancel, Hold, Release, Prioritize and Wait include the retries of an array's
-// members, as on the command line. Read the state of the result with [Job.StateWithRetries]. A control plane of 0.5.0 or
-// earlier refuses these calls with CodeInvalid, and changes nothing.
+// members, as on the command line. Read the state of the result with [Job.StateWithRetries].
 func (c *Client) WithRetries() Service { return withRetries{c} }
 
 type withRetries struct{ *Client }

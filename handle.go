@@ -347,7 +347,7 @@ func (w *endWatch) next(ctx context.Context) ([]*Job, error) {
 		return w.service.WaitAny(ctx, slices.Sorted(maps.Keys(w.open)), service.MaxWait/2)
 	}
 	page, err := w.actor.Ends(ctx, w.actor.Actor(), w.query)
-	if ErrorCode(err) == CodeNotFound { // one of the jobs is not the actor's descendant, or the control plane does not support Ends
+	if ErrorCode(err) == CodeNotFound { // one of the jobs is not the actor's descendant
 		w.actor = nil
 		return nil, nil
 	}

@@ -1,7 +1,6 @@
 package actors
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -58,8 +57,7 @@ func (s *System) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Ope
 	if err := s.checkNewPins(ctx, now.Retention.Pinned, p.Retention.Pinned); err != nil {
 		return entropy.Policy{}, err
 	}
-	// Older clients drop these fields.
-	p.UIDRange, p.Limits, p.ShowGPUHolders = cmp.Or(p.UIDRange, now.UIDRange), orKept(p.Limits, now.Limits), orKept(p.ShowGPUHolders, now.ShowGPUHolders)
+	p.Limits, p.ShowGPUHolders = nilIfZero(p.Limits), nilIfZero(p.ShowGPUHolders)
 	if p.NextJobNumber != now.NextJobNumber {
 		if err := s.numbers.checkUnused(p.NextJobNumber); err != nil {
 			return entropy.Policy{}, err
@@ -83,12 +81,12 @@ func (s *System) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Ope
 	return *next, nil
 }
 
-// orKept returns a setting's new value, or the old one if that is nil. It returns nil for the zero value.
-func orKept[T comparable](next, old *T) *T {
-	if next != nil && *next == *new(T) {
+// nilIfZero gives a setting that is switched off a single representation.
+func nilIfZero[T comparable](p *T) *T {
+	if p != nil && *p == *new(T) {
 		return nil
 	}
-	return cmp.Or(next, old)
+	return p
 }
 
 // sameExecutor reports whether two command policies name the same executor.

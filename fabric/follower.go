@@ -113,7 +113,7 @@ func (f *follower) status() *core.FailoverStatus {
 	case f.streams == 0:
 		s.Problem = standby + " is not connected; start it, or restart this control plane without --allow-standby if it was retired"
 	case f.seen.IsZero():
-		s.Problem = standby + " has not reported a complete copy; it is still copying, or runs an older release"
+		s.Problem = standby + " has not reported a complete copy; it is still copying"
 	case time.Since(f.seen) > followerSilence:
 		s.Problem = standby + " has stored nothing since " + f.seen.Format(time.RFC3339)
 	case differ != "":

@@ -235,9 +235,8 @@ func reportStandby(ctx context.Context, client *entropy.Client, stored <-chan st
 		case <-ctx.Done():
 			return
 		}
-		// An older control plane has no such route. Other errors are ignored, because more reports follow.
-		if err := client.ReportStandby(ctx, core.StandbyReport{Host: host}); entropy.ErrorCode(err) == entropy.CodeNotFound ||
-			retry.Sleep(ctx, 2*time.Second) != nil {
+		_ = client.ReportStandby(ctx, core.StandbyReport{Host: host}) // more reports follow
+		if retry.Sleep(ctx, 2*time.Second) != nil {
 			return
 		}
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // standbyCopy describes the data and settings that an asynchronous standby has. A replication request carries it as a
-// second JSON value after the list of files, so control planes of earlier releases ignore it.
+// second JSON value after the list of files.
 type standbyCopy struct {
 	Pages    map[string][]byte `json:"pages"`
 	History  failover.History  `json:"history"`

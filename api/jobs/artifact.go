@@ -33,7 +33,7 @@ type ArtifactQuery struct {
 	Attempt int      // 0 selects the job's result; otherwise the number of an unsuccessful attempt
 	Names   []string // empty means all
 	Skip    int      // number of leading artifacts to skip
-	Offset  int64    // number of leading bytes to leave out of the first artifact; a control plane before 0.6.0 refuses it
+	Offset  int64    // number of leading bytes to leave out of the first artifact
 	// Changes makes Names the hashes of content in FileDelivery.Changes, which only the job's owner and admins may read.
 	Changes bool
 }

@@ -149,8 +149,8 @@ type DirectoryReport struct {
 	Workers   []DirectoryAccess `json:"workers"`              // workers that responded in time, ordered by ID
 	NoRequeue bool              `json:"no_requeue,omitempty"` // the policy makes --no-requeue the default of sbatch
 	Outdated  []core.WorkerID   `json:"outdated,omitempty"`   // workers that would run the job with an older release's behavior
-	Lasting   bool              `json:"lasting,omitempty"`    // a job that runs in a copy of Dir keeps its files when requeued; false in earlier releases
-	Here      bool              `json:"here,omitempty"`       // the control plane supports JobSpec.Here and Setup.Path
+	Lasting   bool              `json:"lasting,omitempty"`    // always true; clients of 0.6.0 require it
+	Here      bool              `json:"here,omitempty"`       // always true; clients of 0.6.0 require it
 }
 
 // DirectoryAccess is one worker's answer to a [DirectoryProbe].

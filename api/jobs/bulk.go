@@ -195,7 +195,7 @@ type JobFilter struct {
 
 	// Search selects jobs that match all of its words, ignoring case. A word matches if it equals the job number, or
 	// occurs in the ID, name, command, handler, image, queue, tenant, a KEY=VALUE label, a dependency's ID or the
-	// worker's name. With Search or User, control planes before 0.5.0 may return a short or empty page that has Next.
+	// worker's name.
 	Search string `json:"search,omitempty"`
 	Limit  int    `json:"limit,omitempty"`  // jobs per page; 0 means 100, at most MaxBatch
 	Cursor string `json:"cursor,omitempty"` // Next from the previous page
@@ -210,6 +210,6 @@ type JobFilter struct {
 	// Array, it lists each member's retry in place of the member. Only the HTTP client supports it.
 	Collapse bool `json:"-"`
 	// Group, with Collapse, also lists the calls of a pool and the actors of a kind as one job each; see JobPage.Groups.
-	// It has no effect if the filter has a number, or the label of a pool or kind. An older control plane ignores it.
+	// It has no effect if the filter has a number, or the label of a pool or kind.
 	Group bool `json:"-"`
 }

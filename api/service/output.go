@@ -8,7 +8,7 @@ func (c *LogChunk) CheckWhole(q LogQuery) error {
 	switch {
 	case c.Pruned:
 		return core.Errorf(core.CodeConflict, "the output of job %s was pruned", q.JobID)
-	case c.Cut, q.Offset >= 0 && c.Attempt > 0 && c.Next != q.Offset+int64(len(c.Data)): // an older control plane does not set Cut
+	case c.Cut:
 		return core.Errorf(core.CodeConflict, "the %s of job %s is not complete: part of it was cut or lost; write large results to an artifact", q.Stream, q.JobID)
 	}
 	return nil

@@ -143,8 +143,6 @@ type JobPage struct {
 	Jobs []*jobs.Job `json:"jobs"`
 	Next string      `json:"next,omitempty"` // "" on the last page
 
-	// SortedAmong is set if a control plane before 0.5.0 has sorted only this many of the newest rows.
-	SortedAmong int `json:"sorted_among,omitempty"`
 	// Folded maps a listed array member to the indexes, in ascending order, of the members that JobFilter.Fold merged
 	// into it.
 	Folded map[core.JobID][]int `json:"folded,omitempty"`
@@ -300,13 +298,13 @@ type Status struct {
 	// Rates holds job counts for the last minute, five minutes and hour, keyed by "1m", "5m" and "1h".
 	Rates map[string]jobs.Rates `json:"rates"`
 
-	// Remedies is RemediesOn, RemediesSuggest or RemediesOff; "" from an earlier release.
+	// Remedies is RemediesOn, RemediesSuggest or RemediesOff.
 	Remedies string `json:"remedies,omitempty"`
 
 	Alarms   []string           `json:"alarms"`
 	Counters map[string]float64 `json:"counters"` // since start: lost, retried, replayed, refused …
 
-	// AlarmDetails has the same alarms as Alarms, in the same order. Earlier releases omit it.
+	// AlarmDetails has the same alarms as Alarms, in the same order.
 	AlarmDetails []Alarm `json:"alarm_details,omitempty"`
 }
 

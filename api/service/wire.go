@@ -148,14 +148,13 @@ type jobPageJSON struct {
 	Jobs []*jobs.Job `json:"jobs"`
 	Next *string     `json:"next"`
 
-	SortedAmong int                     `json:"sorted_among,omitempty"`
-	Folded      map[core.JobID][]int    `json:"folded,omitempty"`
-	Groups      map[core.JobID]JobGroup `json:"groups,omitempty"`
+	Folded map[core.JobID][]int    `json:"folded,omitempty"`
+	Groups map[core.JobID]JobGroup `json:"groups,omitempty"`
 }
 
 // MarshalJSON writes {"jobs": […], "next": cursor or null}.
 func (p JobPage) MarshalJSON() ([]byte, error) {
-	v := jobPageJSON{Jobs: p.Jobs, Next: plain.Nullable(p.Next), SortedAmong: p.SortedAmong, Folded: p.Folded, Groups: p.Groups}
+	v := jobPageJSON{Jobs: p.Jobs, Next: plain.Nullable(p.Next), Folded: p.Folded, Groups: p.Groups}
 	if v.Jobs == nil {
 		v.Jobs = []*jobs.Job{}
 	}
@@ -168,6 +167,6 @@ func (p *JobPage) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, &v); err != nil {
 		return err
 	}
-	*p = JobPage{Jobs: v.Jobs, Next: plain.Value(v.Next), SortedAmong: v.SortedAmong, Folded: v.Folded, Groups: v.Groups}
+	*p = JobPage{Jobs: v.Jobs, Next: plain.Value(v.Next), Folded: v.Folded, Groups: v.Groups}
 	return nil
 }

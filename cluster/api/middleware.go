@@ -286,7 +286,8 @@ func (s *Server) finish(w *response, r *http.Request, rt route, start time.Time)
 	}
 }
 
-// noRoute responds with 404 for an unknown path, or 405 for an unsupported method.
+// noRoute responds with 404 for an unknown path, or 405 for an unsupported method. Clients detect a missing route
+// with OPTIONS, so no route may accept that method.
 func (s *Server) noRoute(w *response, r *http.Request) error {
 	var allowed []string
 	for _, m := range []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"} {

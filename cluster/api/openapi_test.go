@@ -336,7 +336,7 @@ func (d *document) write(w *world) []byte {
 	d.line(2, "Durations are text as in 1m30s. Unknown fields and parameters are errors.")
 	d.line(2, "A file may be uploaded with Content-Encoding zstd, and its size before compression in Entropy-Decoded-Length.")
 	d.line(2, "Archives and worker downloads are compressed if Accept-Encoding is exactly zstd.")
-	d.line(2, "The header Entropy-Api-Level of every response rises when the API gains a feature; without it the level is 0.")
+	d.line(2, "The header Entropy-Api-Level of a request or response is the level of its sender, which each release raises; without it the level is 0.")
 	d.line(2, "A listing that may be incomplete has a next cursor or the header Entropy-Limit-Reached.")
 	d.line(0, "security:")
 	d.line(1, "- bearer: []")

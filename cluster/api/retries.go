@@ -55,7 +55,7 @@ func (s *Server) pageWithRetries(ctx context.Context, f entropy.JobFilter, order
 				out.Jobs, seen[j.ID] = append(out.Jobs, j), true
 			}
 		}
-		out.Next, out.SortedAmong, f.Cursor = page.Next, page.SortedAmong, page.Next
+		out.Next, f.Cursor = page.Next, page.Next
 		if page.Next == "" || len(out.Jobs) >= limit || len(page.Jobs) < f.Limit {
 			break
 		}

@@ -23,6 +23,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/jobref"
 )
 
 var rewrite = flag.Bool("rewrite", false, "rewrite the golden files")
@@ -72,8 +73,11 @@ type fakeService struct {
 	onWait      func(ids []entropy.JobID)
 }
 
-// APILevel is 0, because the fake resolves no names and knows no retries.
-func (*fakeService) APILevel() (int, bool) { return 0, true }
+func (f *fakeService) WithRetries() entropy.Service { return f }
+
+func (f *fakeService) ResolveJob(ctx context.Context, ref jobs.Ref) (jobs.Resolved, error) {
+	return jobref.Resolver{Source: f, Now: func() time.Time { return noon }}.Resolve(ctx, ref)
+}
 
 func (f *fakeService) call(name string) error {
 	f.mu.Lock()

@@ -41,9 +41,12 @@ func (in *inbox) IngestFile(_ context.Context, r analysis.IngestRequest) ([]anal
 	return results, nil
 }
 
-// BeginImport answers like a control plane before 0.5.0.
-func (in *inbox) BeginImport(context.Context, analysis.ImportSpec) (analysis.Import, error) {
-	return analysis.Import{}, entropy.Errorf(entropy.CodeNotFound, "no such route")
+func (in *inbox) BeginImport(_ context.Context, spec analysis.ImportSpec) (analysis.Import, error) {
+	return analysis.Import{ID: 1, ImportSpec: spec}, nil
+}
+
+func (in *inbox) FinishImport(context.Context, int64) (analysis.ImportChange, error) {
+	return analysis.ImportChange{}, nil
 }
 
 func (in *inbox) Imports(context.Context, int64) ([]analysis.Import, error) { return nil, nil }

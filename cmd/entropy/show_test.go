@@ -151,17 +151,12 @@ func TestCancelAndRetryMany(t *testing.T) {
 	}
 }
 
-// The worker list shows each worker's alarms regardless of their wording, and also understands an older control plane's
-// plain-text alarms.
+// The worker list shows each worker's alarms regardless of their wording.
 func TestWorkersNameTheirAlarms(t *testing.T) {
-	var typed entropy.Status
-	alarms.Add(&typed, alarms.New(alarms.Failing, "lab-1/ml", "jobs die there"), alarms.New(alarms.Slow, "lab-10/ml", "it crawls"))
-	for _, status := range []entropy.Status{typed, {Alarms: []string{"worker lab-1 is failing for tenant ml: 5 of 5 failed"}}} {
-		b := newBench(t)
-		b.service.status = status
-		b.service.workers = []entropy.WorkerInfo{{Worker: jobs.Worker{ID: "lab-1", State: jobs.WorkerAlive}, Alarms: []string{"any text"}}}
-		if b.run("workers"); !strings.Contains(b.stdout.String(), " alive,failing for tenant ml ") {
-			t.Errorf("with the alarms %q:\n%s", status.Alarms, b.stdout.String())
-		}
+	b := newBench(t)
+	alarms.Add(&b.service.status, alarms.New(alarms.Failing, "lab-1/ml", "jobs die there"), alarms.New(alarms.Slow, "lab-10/ml", "it crawls"))
+	b.service.workers = []entropy.WorkerInfo{{Worker: jobs.Worker{ID: "lab-1", State: jobs.WorkerAlive}, Alarms: []string{"any text"}}}
+	if b.run("workers"); !strings.Contains(b.stdout.String(), " alive,failing for tenant ml ") {
+		t.Errorf("with the alarms %q:\n%s", b.service.status.Alarms, b.stdout.String())
 	}
 }

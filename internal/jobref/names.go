@@ -53,7 +53,7 @@ func (l *lookup) chooseNamesake(ctx context.Context, name string, found []entrop
 	}
 	filter.Name = name
 	own, err := l.listNamesakes(ctx, filter, 1)
-	if entropy.ErrorCode(err) == entropy.CodeInvalid || err == nil && len(own.list) == 0 { // an older control plane rejects the filter
+	if err == nil && len(own.list) == 0 {
 		return "", l.ambiguousName(ctx, name, found)
 	} else if err != nil {
 		return "", err

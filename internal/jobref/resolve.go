@@ -117,7 +117,7 @@ func (l *lookup) jobByNumber(ctx context.Context, ref string) (entropy.JobID, er
 		return "", nil //nolint:nilerr // too large to be a job number
 	}
 	page, err := l.Source.Jobs(ctx, entropy.JobFilter{OmitEnv: true, Number: n, Limit: 1})
-	if err != nil && entropy.ErrorCode(err) != entropy.CodeInvalid { // an older control plane rejects the filter
+	if err != nil {
 		return "", err
 	}
 	for _, j := range page.Jobs {
@@ -147,7 +147,7 @@ func ActorByName(ctx context.Context, s Source, ref string) (entropy.JobID, erro
 	switch j, err := s.NamedActor(ctx, "", name); {
 	case err == nil:
 		return j.ID, nil
-	case entropy.ErrorCode(err) == entropy.CodeNotFound: // also from an older control plane
+	case entropy.ErrorCode(err) == entropy.CodeNotFound:
 		return "", nil
 	default:
 		return "", err

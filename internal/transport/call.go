@@ -11,7 +11,6 @@ import (
 	"net/http/httptrace"
 	"net/url"
 	"path"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -20,7 +19,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/fastjson"
-	"github.com/entropy-fabric/entropy/internal/format/reasons"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -53,26 +51,6 @@ func (q *Request) encode() ([]byte, error) {
 		return b, nil
 	}
 	return json.Marshal(q.Body)
-}
-
-// dropOptional removes [jobs.Tree.Times] or the Git commit from the request body if the error shows that an older control
-// plane rejected that field. It reports whether the body changed.
-func (q *Request) dropOptional(refusal error) bool {
-	var field string
-	switch {
-	case core.ErrorCode(refusal) != core.CodeInvalid:
-		return false
-	case reasons.UnknownField(".times").In(refusal.Error()):
-		field = `("tree":"\w{64}"[^{}]*),"times":"\w{64}"`
-	case reasons.UnknownField(".git_describe").In(refusal.Error()):
-		field = `(),"git_describe":"[^"]*-g\w{40,64}(?:-dirty)?"`
-	default:
-		return false
-	}
-	b, _ := q.encode() // cannot fail, because the body was already encoded once
-	without := regexp.MustCompile(field).ReplaceAll(b, []byte("$1"))
-	q.Body = encodedBody(without)
-	return len(without) < len(b)
 }
 
 func (q *Request) decode(b []byte) error {
@@ -140,9 +118,6 @@ func (c *Client) callOnce(ctx context.Context, q Request) error {
 	}
 	resp, sent, err := c.do(req)
 	if err != nil {
-		if reasons.NoLevel(c) && q.dropOptional(err) {
-			return c.callOnce(ctx, q)
-		}
 		return c.transportError(req, err, q.Mutates && sent)
 	}
 	defer resp.Body.Close()
@@ -182,7 +157,7 @@ func (c *Client) newRequest(ctx context.Context, q Request, body io.Reader) (*ht
 	if q.Repeatable {
 		req.Header["Idempotency-Key"] = []string{} // marks the request as retryable for net/http; an empty list is not sent
 	}
-	req.Header["User-Agent"] = []string{"entropy"}
+	identify(req.Header)
 	return req, nil
 }
 

@@ -188,7 +188,7 @@ func (c *Client) checkAnswer(req *http.Request, resp *http.Response) error {
 	if err != nil || p.Code == "" {
 		return statusError(resp)
 	}
-	return p.Err()
+	return c.withUpgradeHint(req, resp, p.Err())
 }
 
 // statusError derives an error from the status code alone, for a HEAD request or a truncated response.

@@ -105,7 +105,7 @@ func (c *Client) probe(ctx context.Context, server *url.URL) (status int, epoch 
 	if err != nil {
 		return 0, 0, err
 	}
-	req.Header.Set("User-Agent", "entropy") // the control plane takes Go's default User-Agent to mean an older client
+	identify(req.Header)
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return 0, 0, err

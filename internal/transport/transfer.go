@@ -12,7 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/compression"
 )
 
@@ -91,9 +90,6 @@ func (c *Client) Upload(ctx context.Context, path string, query url.Values, size
 		req.ContentLength = content.length
 	}
 	resp, sent, err := c.do(req)
-	if core.ErrorCode(err) == core.CodeInvalid && content.header["Content-Encoding"] != nil && !c.compress.Load() {
-		return core.Errorf(core.CodeUnavailable, "the control plane was replaced by one that takes no compressed uploads").WithHint("try again")
-	}
 	if err != nil {
 		return c.transportError(req, err, sent)
 	}

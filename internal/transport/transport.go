@@ -14,7 +14,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -22,7 +21,6 @@ import (
 
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/api/service"
 )
 
 // Config configures a [Client].
@@ -168,18 +166,4 @@ func (c *Client) Actor() core.JobID {
 		return ""
 	}
 	return core.JobID(id[:len(id)-suffix])
-}
-
-// APILevel returns the API level of the control plane that answered last, and whether one has answered.
-func (c *Client) APILevel() (level int, known bool) {
-	stored := int(c.level.Load())
-	return max(0, stored-1), stored > 0
-}
-
-// noteLevel records the API level of a control plane's response.
-func (c *Client) noteLevel(h http.Header) {
-	if h.Get(service.HeaderAPI) != "" {
-		level, _ := strconv.ParseUint(h.Get(service.HeaderAPILevel), 10, 16) // without the header it is 0
-		c.level.Store(int32(level) + 1)
-	}
 }

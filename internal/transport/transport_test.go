@@ -4,15 +4,19 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"path"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/workerclient"
@@ -69,31 +73,35 @@ func wantError(t *testing.T, err error, code entropy.Code, texts ...string) {
 	}
 }
 
-// proves that a project's times and commit are dropped only for a control plane that states no API level.
-func TestOptionalFieldsAreDropped(t *testing.T) {
+// A request states the client's level. A refusal suggests an upgrade only if the control plane's age may explain it.
+func TestUpgradeHint(t *testing.T) {
 	t.Parallel()
-	hash := strings.Repeat("a", 64)
-	spec := entropy.JobSpec{Command: []string{"true"}, Project: &jobs.Tree{SHA256: hash, Times: hash, Git: "1-g" + hash}}
-	for level, want := range map[string]entropy.Code{"": "", "1": entropy.CodeInvalid} {
+	for _, level := range []int{0, core.Level - 1, core.Level, core.Level + 1} {
 		srv := fakeServer(t, func(w http.ResponseWriter, r *http.Request) {
-			if level != "" {
-				w.Header().Set(service.HeaderAPILevel, level)
+			if got := r.Header.Get(service.HeaderAPILevel); got != strconv.Itoa(core.Level) {
+				t.Errorf("%s %s has level %q", r.Method, r.URL, got)
 			}
-			body, _ := io.ReadAll(r.Body)
-			answer := `{"results":[{}]}`
-			for _, field := range []string{"times", "git_describe"} {
-				if bytes.Contains(body, []byte(field)) {
-					w.Header().Set("Content-Type", "application/problem+json")
-					w.WriteHeader(http.StatusBadRequest)
-					answer = `{"code":"invalid","detail":"spec.project.` + field + `: there is no such field"}`
-					break
-				}
+			if level > 0 {
+				w.Header().Set(service.HeaderAPILevel, strconv.Itoa(level))
 			}
-			_, _ = io.WriteString(w, answer)
+			code := core.Code(path.Base(r.URL.Path))
+			status := code.HTTPStatus()
+			if code == "no_route" {
+				code, status = core.CodeNotFound, http.StatusNotFound
+			} else if r.Method == http.MethodOptions {
+				status = http.StatusMethodNotAllowed
+			}
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(status)
+			_, _ = fmt.Fprintf(w, `{"code":%q,"detail":"refused","hint":"its own hint"}`, code)
 		})
-		_, err := newClient(t, entropy.ClientConfig{Server: srv.URL, Token: "t"}).Submit(t.Context(), []entropy.Submission{{Spec: spec}})
-		if entropy.ErrorCode(err) != want {
-			t.Errorf("level %q: %v", level, err)
+		c := newClient(t, entropy.ClientConfig{Server: srv.URL, Token: "t"})
+		for id, byAge := range map[entropy.JobID]bool{"invalid": true, "no_route": true, "not_found": false, "conflict": false} {
+			_, err := c.Job(t.Context(), id)
+			hint := entropy.AsError(err).Hint
+			if !strings.HasPrefix(hint, "its own hint") || strings.Contains(hint, "upgrade") != (byAge && level < core.Level) {
+				t.Errorf("level %d, %s: %v", level, id, err)
+			}
 		}
 	}
 }

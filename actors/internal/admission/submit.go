@@ -74,7 +74,7 @@ func (r *Request) issue(ctx context.Context, who core.Principal, spec *entropy.J
 			return nil, err
 		}
 	}
-	t.refused = cmp.Or(spec.Validate(), checkStrippedBatch(spec), r.gate.checkGrace(spec))
+	t.refused = cmp.Or(spec.Validate(), r.gate.checkGrace(spec))
 	if t.refused == nil && spec.Notify != "" && !r.firing {
 		t.refused = r.gate.checkNotify(ctx, spec)
 	}

@@ -53,7 +53,7 @@ func (o *Overview) Attention(ctx context.Context, status *entropy.Status) servic
 	s := &survey{Overview: o, tenant: core.PrincipalFrom(ctx).Within(), list: o.conf.Problems.Of(ctx, status),
 		Attention: service.Attention{Concerns: []service.Concern{}, Anomalies: []analysis.DeviationGroup{}, Unchecked: []string{}}}
 	s.dismissed, _ = o.dismissed() // without the file, dismissed concerns are shown again
-	for _, alarm := range alarms.Of(status) {
+	for _, alarm := range status.AlarmDetails {
 		s.add(service.Concern{Kind: service.ConcernAlarm, Key: "alarm:" + alarms.Key(alarm), Title: alarms.Line(alarm)})
 	}
 	for _, source := range []struct {

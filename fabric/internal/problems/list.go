@@ -112,7 +112,7 @@ func (l *List) cluster(ctx context.Context, status *entropy.Status) Snapshot {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	s := Snapshot{Started: status.StartedAt}
-	for _, a := range alarms.Of(status) {
+	for _, a := range status.AlarmDetails {
 		if !alarms.TraitsOf(a.Kind).Analyzed {
 			s.Open = append(s.Open, ofAlarm(a, s.Started))
 		}

@@ -39,7 +39,6 @@ type hello struct {
 	Stopping bool   `json:"stopping,omitempty"` // the sender's process is ending
 	Refusal  string `json:"refusal,omitempty"`  // why the request for rounds was refused
 
-	// Release 0.3.0 sends none of the following fields.
 	Run       string           `json:"run,omitempty"`       // the ID of the sender's process
 	Unhealthy string           `json:"unhealthy,omitempty"` // why the sender should not lead
 	Slow      bool             `json:"slow,omitempty"`      // the sender's disk is too slow for synchronous replication
@@ -48,7 +47,6 @@ type hello struct {
 	Kept      []string         `json:"kept,omitempty"`
 	Settings  replica.Settings `json:"settings,omitempty"`
 
-	// Release 0.4.0 sends none of the following fields.
 	Space    *floor.Space `json:"space,omitempty"`     // a standby's disk
 	Hostname string       `json:"hostname,omitempty"`  // the sender's host name, which may not resolve
 	YourName string       `json:"your_name,omitempty"` // the sender's [Record.Name]

@@ -306,9 +306,6 @@ func (p *Plane) annotate(old Record, next *Record) {
 	default:
 		next.Cause = "the primary did not answer"
 	}
-	if p.partner.State.ID != "" && p.partner.Run == "" {
-		next.Cause += "; it ran an older release, so clients of the embedded NATS server must create their durable consumers again"
-	}
 	if differ := p.settings.Differences(p.partner.Settings); differ != "" {
 		next.Cause += "; these settings are different now: " + differ
 	}

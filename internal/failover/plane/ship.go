@@ -152,8 +152,6 @@ func (p *Plane) admit(t *term, theirs hello) (lacks bool, refusal string) {
 		if err = fmt.Errorf("its %s is older than the standby's", missing); missing == p.cfg.Journal {
 			err = errors.Join(err, p.change(func(r *Record) { r.State = r.StepOut() }))
 		}
-	case theirs.Run == "":
-		return false, "the standby has work that the primary lacks; upgrade the standby, which then keeps a copy of it"
 	default:
 		return true, mismatch(mine, theirs)
 	}

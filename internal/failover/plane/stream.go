@@ -87,9 +87,8 @@ func (s *stream) Read(b []byte) (n int, err error) {
 	s.received += n
 	s.p.mu.Lock()
 	s.p.recordContact(failover.Standby)
-	skipsSpaces := s.p.partner.Run != "" // earlier releases limit the length of a line
 	s.p.mu.Unlock()
-	if skipsSpaces && time.Since(s.lastSent) > progressInterval {
+	if time.Since(s.lastSent) > progressInterval {
 		s.lastSent = time.Now()
 		_, err = s.Write([]byte{' '})
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // Settings lists the flags that a control plane has set, as lines of the form FLAG=DIGEST. It is
-// "" if they are unknown, as for an earlier release.
+// "" if they are unknown.
 type Settings string
 
 // NewSettings builds Settings from a map of flag names to values. A zero value counts as unset.

@@ -97,7 +97,7 @@ func CheckDeletable(j *entropy.Job) error {
 		return nil
 	}
 	return entropy.Errorf(entropy.CodeConflict, "files of job %s have not arrived from worker %s, %s", shipped.Name(j), workers[0], reasons.OnlyCopy).
-		WithHint("wait for them, or discard them with --yes (since 0.5.0), DiscardFiles in Go, or discard_pending=true in the HTTP API")
+		WithHint("wait for them, or discard them with --yes, DiscardFiles in Go, or discard_pending=true in the HTTP API")
 }
 
 // IsOnlyCopy reports whether err comes from [CheckDeletable].

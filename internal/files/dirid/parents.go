@@ -8,8 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// ParentsVariable is the entry of a batch job's variables that holds the result of [Parents]. A variable is used
-// because control planes of earlier releases would reject a new field.
+// ParentsVariable is the entry of a batch job's variables that holds the result of [Parents].
 const ParentsVariable = "SLURM_PARENT_DIRS"
 
 const (

@@ -33,8 +33,7 @@ type stream struct {
 	lacking error    // why the wanted blob is unavailable
 	waiting bool     // nothing has arrived since the start or the last interruption
 
-	single   bool // request one blob at a time
-	noOffset bool // the control plane is of a release before 0.6.0
+	single bool // request one blob at a time
 
 	body    io.ReadCloser // nil if no request is open
 	archive *tar.Reader   // nil if the body is a single artifact
@@ -139,17 +138,11 @@ func (s *stream) open() (err error) {
 	if s.at, s.archive = s.want, nil; s.single && s.from == (Source{Job: s.from.Job}) {
 		return s.openArtifact()
 	}
-	if s.noOffset {
-		s.at.offset = 0
-	}
 	q := s.query(s.at.blob, s.single)
 	q.Offset = s.at.offset
 	body, err := s.Service.ArchiveArtifacts(s.ctx, q)
-	switch code := entropy.ErrorCode(err); {
-	case code == entropy.CodeInvalid && q.Offset > 0:
-		s.single, s.noOffset = true, true
-		return s.open()
-	case code == entropy.CodeNotFound && !s.single && (!s.from.Changes || len(q.Names) > 1): // one blob is gone, or the control plane has no archives
+	switch {
+	case entropy.ErrorCode(err) == entropy.CodeNotFound && !s.single && (!s.from.Changes || len(q.Names) > 1): // one blob is gone
 		s.single = true
 		return s.open()
 	case err != nil:
@@ -159,7 +152,7 @@ func (s *stream) open() (err error) {
 	return s.readHeader()
 }
 
-// openArtifact requests one artifact of a job's result, by the route that every release has.
+// openArtifact requests one artifact of a job's result.
 func (s *stream) openArtifact() (err error) {
 	var body io.ReadCloser
 	name := s.blobs[s.at.blob].Name

@@ -1,4 +1,4 @@
-// Package alarms defines the kinds of [service.Alarm], adds alarms to a status, and reads them back. Code that reacts
+// Package alarms defines the kinds of [service.Alarm], and adds alarms to a status. Code that reacts
 // to an alarm looks at its kind and subject. Only this package looks at its text.
 package alarms
 
@@ -9,7 +9,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
-	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
 // The alarm kinds. Clients see these values, so they must not change. Trailing comments give the format of the alarm's
@@ -120,35 +119,10 @@ func Line(a service.Alarm) string {
 // merely relays text from another source.
 func Key(a service.Alarm) string {
 	if a.Kind == Other || a.Kind == WorkerWarning {
-		return a.Kind + ":" + a.Subject + ":" + TextKey(a)
+		return a.Kind + ":" + a.Subject + ":" + amounts().ReplaceAllString(Line(a), " ")
 	}
 	return a.Kind + ":" + a.Subject
 }
 
 // amounts matches the numbers in a text that change while its alarm lasts. It does not match digits inside a name.
 var amounts = lazyregexp.New(`(^|[\s(])\d\S*`)
-
-// TextKey returns the alarm's text without the numbers that vary. Releases without alarm kinds use this as the alarm's key.
-func TextKey(a service.Alarm) string { return amounts().ReplaceAllString(Line(a), " ") }
-
-// Of returns the alarms of a status. An older control plane sends only the alarms' text. In that case, the few kinds
-// that the CLI reacts to are recognized from the text, and the rest get the kind [Other].
-func Of(st *entropy.Status) []service.Alarm {
-	if len(st.AlarmDetails) > 0 {
-		return st.AlarmDetails
-	}
-	var all []service.Alarm
-	for _, text := range st.Alarms {
-		a := service.Alarm{Kind: Other, Text: text}
-		switch m := reasons.PeerAlarm().FindStringSubmatch(text); {
-		case m != nil && !reasons.Restriction().MatchString(text):
-			a.Kind, a.Subject = m[2], m[1]+"/"+m[3]
-		case reasons.ClockUnsettled.In(text):
-			a.Kind = ClockUnsettled
-		case reasons.ClickHouseDown.In(text):
-			a.Kind = ClickHouseDown
-		}
-		all = append(all, a)
-	}
-	return all
-}

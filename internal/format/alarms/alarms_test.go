@@ -33,20 +33,3 @@ func TestKey(t *testing.T) {
 		}
 	}
 }
-
-func TestAlarmsOfAnOlderControlPlane(t *testing.T) {
-	for text, want := range map[string][2]string{
-		"the wall clock is behind by 1m0s: no schedule acts":                            {ClockUnsettled},
-		"ClickHouse has accepted no events since noon":                                  {ClickHouseDown},
-		"worker w1 is failing for tenant lab: 5 of 5 attempts failed":                   {Failing, "w1/lab"},
-		"worker w1 is slow for tenant lab: 3 times as long":                             {Slow, "w1/lab"},
-		"worker w1 is slow for tenant lab: 3 times; next trial in 30s":                  {Other},
-		"worker w1 is slow for tenant lab: 3 times; on probation, 2 more must end well": {Other},
-		"the clock jumped by 48h":                                                       {Other},
-	} {
-		got := Of(&entropy.Status{Alarms: []string{text}})
-		if !slices.Equal(got, []service.Alarm{{Kind: want[0], Subject: want[1], Text: text}}) {
-			t.Errorf("%q: got %+v, want %q", text, got, want)
-		}
-	}
-}

@@ -1,6 +1,6 @@
 // Package childkey defines the labels and the formats of generated idempotency keys that clients put on an actor's
 // requests. The control plane uses them to recognize a request that an earlier attempt of the actor already made, even
-// if the program supplied no key. Control planes of earlier releases treat them as ordinary labels and keys.
+// if the program supplied no key.
 package childkey
 
 import (

@@ -96,17 +96,8 @@ var (
 	EditCommand  = prefix("entropy edit ")
 )
 
-// Alarms and anomalies. Only an older control plane sends alarms without their kind.
-var (
-	InARow         = anywhere(" in a row ")
-	ClockUnsettled = prefix("the wall clock ")
-	ClickHouseDown = prefix("ClickHouse ")
-
-	// PeerAlarm matches the alarm about a worker that does worse than its peers. Its groups are the worker, kind and tenant.
-	PeerAlarm = lazyregexp.New(`^worker (\S+) is (failing|slow) for tenant (\S+): `)
-	// Restriction matches a [PeerAlarm] whose worker is already restricted.
-	Restriction = lazyregexp.New(`; (next trial in \S+|on probation, \d+ more must end well)$`)
-)
+// InARow is in the explanation of an anomaly that is a streak.
+var InARow = anywhere(" in a row ")
 
 // NoLevel reports whether the control plane behind a client has stated no API level. That is so up to release 0.5.0, and
 // only the refusals below tell those releases apart. For anything newer, compare the level.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -21,9 +20,6 @@ const (
 	pollInterval = 200 * time.Millisecond
 	// reportSlack is how long after the deadline the worker's last report may take.
 	reportSlack = 2 * time.Second
-	// ignoredAfter is how many heartbeats a worker may send without reporting on a requested evacuation. After that, its
-	// release is assumed not to support evacuation.
-	ignoredAfter = 4
 )
 
 // Poll returns the worker's report, or nil if it has none for this evacuation yet.
@@ -75,20 +71,13 @@ func verdict(report *jobs.Evacuation) error {
 // Words formats a state for display.
 func Words(s jobs.EvacuatedState) string { return strings.ReplaceAll(string(s), "_", " ") }
 
-// evacuates matches the releases since 0.3.0. Their workers miss a request only if the replies to their heartbeats are lost.
-var evacuates = lazyregexp.New(`^v?(0\.([3-9]|\d\d+)|[1-9]\d*)\.`)
-
-// Ordered returns the Poll for an evacuation requested through the control plane. The first argument is the reply to
-// that request, and lookUp returns the worker's current state.
-func Ordered(first *entropy.WorkerInfo, lookUp func(context.Context) (entropy.WorkerInfo, error)) Poll {
-	seq, incarnation := first.HeartbeatSeq, first.Incarnation
+// Ordered returns the Poll for an evacuation requested through the control plane.
+// The lookUp function returns the worker's current state.
+func Ordered(lookUp func(context.Context) (entropy.WorkerInfo, error)) Poll {
 	return func(ctx context.Context) (*jobs.Evacuation, error) {
 		w, err := lookUp(ctx)
 		if err != nil {
 			return nil, err
-		}
-		if w.Incarnation != incarnation || w.HeartbeatSeq < seq {
-			seq, incarnation = w.HeartbeatSeq, w.Incarnation
 		}
 		switch report := w.Evacuation; {
 		case w.EvacuateBy == nil:
@@ -99,9 +88,6 @@ func Ordered(first *entropy.WorkerInfo, lookUp func(context.Context) (entropy.Wo
 			return &jobs.Evacuation{Done: true}, nil // the worker had no jobs when it left
 		case w.State == jobs.WorkerLost:
 			return nil, entropy.Errorf(entropy.CodeUnavailable, "worker %s is lost; it will be evacuated when it reconnects", w.ID)
-		case report == nil && w.HeartbeatSeq >= seq+ignoredAfter && !evacuates().MatchString(w.AgentVersion):
-			return nil, entropy.Errorf(entropy.CodeConflict, "worker %s is only drained: its release (%s) cannot evacuate", w.ID, w.AgentVersion).
-				WithHint("upgrade the worker")
 		}
 		return nil, nil
 	}

@@ -13,8 +13,7 @@ const (
 // HereUmask carries the umask of a --here job. The allowlists of every release accept its prefix.
 const HereUmask = "ENTROPY_UMASK"
 
-// Detachable marks an interactive job that starts and continues while its client is unreachable. It is a variable,
-// because a control plane of an earlier release refuses a new field.
+// Detachable marks an interactive job that starts and continues while its client is unreachable.
 const Detachable = "ENTROPY_DETACHABLE"
 
 // UmaskOf returns the umask in env, if it has a valid one.

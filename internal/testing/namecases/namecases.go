@@ -51,21 +51,15 @@ type Cluster struct {
 	Server string
 }
 
-// Start starts a cluster. If program is not "", the cluster runs that release, while the commands stay today's.
-func Start(t *testing.T, program string) *Cluster {
+// Start starts a cluster.
+func Start(t *testing.T) *Cluster {
 	t.Helper()
 	testenv.Integration(t)
 	bed := testbed.New(t)
 	bed.Sh("tar -xzf %q --no-same-owner && mv cp control && ln -s control/admin.token", storedData(t))
-	today := bed.Env[slices.IndexFunc(bed.Env, func(v string) bool { return strings.HasPrefix(v, "PATH=") })]
-	if program != "" {
-		bed.Install("old/entropy", program)
-		bed.Env = append(bed.Env, "PATH="+bed.Dir+"/bin/old:/usr/bin:/bin")
-	}
 	c := &Cluster{bed, bed.Control("--no-analyzer").URL()}
 	bed.Sh("for s in nightly paused; do entropy schedule delete $s || exit; done; entropy cancel --tenant default --yes") // the stored work must not run
 	bed.Worker("lab-1", "--slots 4 --run-as worker")
-	bed.Env = append(bed.Env, today)
 	bed.Sh("umask 077; for u in ann:vision eve:vision bob:speech; do entropy user add ${u%%:*} --tenant ${u#*:} > ${u%%:*}.token || exit; done")
 	ann, err := entropy.NewClient(entropy.ClientConfig{Server: c.Server, Token: c.Token("ann")})
 	if err == nil {

@@ -22,19 +22,11 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
 
-// proves J-14: the CLI passes the table, also with a control plane that leaves the rules to its clients.
+// proves J-14: the CLI passes the table.
 func TestNamesInTheCLI(t *testing.T) {
 	t.Parallel()
-	t.Run("today", func(t *testing.T) {
-		t.Parallel()
-		c := Start(t, "")
-		c.Exercise(c.commandLine)
-	})
-	t.Run("0.5.0", func(t *testing.T) {
-		t.Parallel()
-		c := Start(t, program.Previous(t))
-		c.Exercise(c.commandLine)
-	})
+	c := Start(t)
+	c.Exercise(c.commandLine)
 }
 
 func (c *Cluster) commandLine(x Case) Answer {
@@ -60,7 +52,7 @@ func (c *Cluster) commandLine(x Case) Answer {
 // proves J-14: the Go client passes the table.
 func TestNamesInGo(t *testing.T) {
 	t.Parallel()
-	Start(t, "").Exercise(func(x Case) Answer {
+	Start(t).Exercise(func(x Case) Answer {
 		a, err := inGo(await.Context(t, time.Minute), x)
 		if err != nil {
 			return Answer{string(entropy.ErrorCode(err)), err.Error()}
@@ -132,7 +124,7 @@ func resultOf(verb string, j *entropy.Job) string {
 // Released calls take only IDs, and mean an array's original members.
 func TestReleasedCallsKeepTheirDefaults(t *testing.T) {
 	t.Parallel()
-	c, ctx := Start(t, ""), t.Context()
+	c, ctx := Start(t), t.Context()
 	c.Sh("entropy submit --id a --name grid --array 0-1 --require never=true -- true && entropy cancel a.1 && entropy retry a.1")
 	client, err := entropy.NewClient(entropy.ClientConfig{Server: c.Server, Token: c.Token("admin")})
 	if err != nil {
@@ -159,7 +151,7 @@ func TestReleasedCallsKeepTheirDefaults(t *testing.T) {
 // proves S-1: a job's token finds only its own tree, and does not reach a retry that a user submitted outside it.
 func TestJobTokensStayInTheirTree(t *testing.T) {
 	t.Parallel()
-	c := Start(t, "")
+	c := Start(t)
 	const actor = `entropy submit --id child --name kid --array 0-1 --require never=true -- true; echo $ENTROPY_TOKEN > $0/job.token; sleep 86400`
 	c.Sh("entropy submit --id stranger --name other --hold -- true && entropy submit --actor -- sh -c '%s' %q", actor, c.Dir)
 	c.Until("test -s job.token")

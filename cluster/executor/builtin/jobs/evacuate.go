@@ -43,7 +43,7 @@ func (h *handlers) evacuate(ctx context.Context, t *executor.Task) (any, error) 
 		return nil, fmt.Errorf("worker %s: %w", id, err)
 	}
 	t.Progress(10, "waiting until the jobs have left worker "+string(id))
-	report, err := evacuation.Await(ctx, args.Within.D(), evacuation.Ordered(&w, send))
+	report, err := evacuation.Await(ctx, args.Within.D(), evacuation.Ordered(send))
 	if entropy.ErrorCode(err) == entropy.CodeConflict {
 		return nil, executor.Final(fmt.Errorf("worker %s: %w", id, err), string(entropy.CodeConflict))
 	}

@@ -196,7 +196,7 @@ func (t *importCounts) count(reason, where string) {
 // because the others may inherit its mapping. Pipes stay unread.
 func prepareImports(ctx context.Context, a *cli.App, in cli.Client, files []*eventFile, replace string) error {
 	earlier, err := cli.Patiently(ctx, a, func() ([]analysis.Import, error) { return in.Imports(ctx, 0) })
-	if err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound { // control planes before 0.5.0 have no list
+	if err != nil {
 		return err
 	}
 	earlier = slices.DeleteFunc(earlier, func(m analysis.Import) bool { return m.Events == 0 && m.Invalid > 0 || fmt.Sprint(m.ID) == replace })

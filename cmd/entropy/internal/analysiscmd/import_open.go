@@ -62,9 +62,6 @@ func (o *openRowsImport) update(ctx context.Context, b *batch, x sourceExport) e
 	if !u.Changed && !b.session.Overwrite { // a repeated import supplies the same events
 		u.List = previous
 	}
-	if watches, err := b.watchesOpenRows(ctx); err != nil || !watches {
-		return err
-	}
 	if err := b.sendList(ctx, x.events(&u.List)); err != nil {
 		return err
 	}
@@ -113,23 +110,6 @@ func (x sourceExport) warnReopened() {
 		f.a.Notef("%s: rows that have lost their end time: %d, such as line %d; they still count as ended, until you import a new time with --replace matching",
 			f.name, len(lines), slices.Min(lines))
 	}
-}
-
-// watchesOpenRows reports whether the control plane reads lists of open rows, and prints a warning if not. One that does rejects
-// an event of their type that holds no list. Earlier releases would store the lists and ignore them.
-func (b *batch) watchesOpenRows(ctx context.Context) (watches bool, err error) {
-	probe := fmt.Appendf(nil, `{"ts":"2000-01-01T00:00:00Z","event_type":%q,"entity_id":"probe:*"}`, openrows.Type)
-	if b.session.ID != 0 {
-		err = b.p.Do(ctx, func() error {
-			results, err := b.in.IngestFile(ctx, analysis.IngestRequest{DryRun: true, Items: []json.RawMessage{probe}})
-			watches = len(results) == 1 && strings.Contains(results[0].Reason, openrows.Type)
-			return err
-		})
-	}
-	if err == nil && !watches {
-		b.a.Notef("%s: this control plane does not watch open rows; upgrade it, and check that none of its rules matches the type %s", b.file, openrows.Type)
-	}
-	return watches, err
 }
 
 // sendList adds the events of a list to the import. They are no records of its files, so they are not counted.

@@ -26,7 +26,7 @@ func (f *eventFile) detectFor(ctx context.Context, in entropy.IngestService, all
 		return nil
 	}
 	results, err := f.dryRun(ctx, in)
-	if err != nil && entropy.ErrorCode(err) != entropy.CodeInvalid { // control planes before 0.5.0 refuse a dry run
+	if err != nil {
 		return err
 	}
 	known := slices.ContainsFunc(results, ruleMatched)
@@ -35,7 +35,7 @@ func (f *eventFile) detectFor(ctx context.Context, in entropy.IngestService, all
 	case known && local:
 		return cli.Usagef("%s: the control plane's rules read this file, so --source and --times do not apply", f.name).
 			WithHint("change those rules, or map the file yourself with --time or --normalize")
-	case local, err == nil && !known && (!f.piped || f.format != records.JSON): // a pipe's first objects say little about the rest
+	case local, !known && (!f.piped || f.format != records.JSON): // a pipe's first objects say little about the rest
 		return undetected
 	}
 	if f.raw = true; undetected == nil && known && f.ordersLike(results) {

@@ -20,7 +20,7 @@ type importSession struct {
 	in      analysis.ImportService
 	replace string // the value of --replace
 
-	analysis.Import                 // its ID is 0 before begin, and with a control plane before 0.5.0
+	analysis.Import                 // its ID is 0 before begin
 	shared          map[int64]int64 // the number of duplicates, by the earlier import that supplied them
 	differs         string          // the first difference from a stored event
 	differsFrom     int64           // the import that supplied that event, or 0
@@ -44,10 +44,7 @@ func (s *importSession) begin(ctx context.Context, files []*eventFile) (err erro
 	}
 	s.shared = map[int64]int64{}
 	s.Import, err = cli.Patiently(ctx, s.a, func() (analysis.Import, error) { return s.in.BeginImport(ctx, spec) })
-	if entropy.ErrorCode(err) == entropy.CodeNotFound && !spec.Overwrite {
-		return nil
-	}
-	return explainNotFound(ctx, s.in, err)
+	return err
 }
 
 // note counts the duplicates among the results of a request.
@@ -67,9 +64,6 @@ func (s *importSession) end(ctx context.Context, total *importCounts, failed err
 	defer cancel()
 	if s.replace != "" {
 		return s.endReplacement(later, total, cmp.Or(failed, context.Cause(ctx)))
-	}
-	if s.ID == 0 && len(s.shared) > 0 {
-		s.a.Notef("this control plane keeps events as they were first imported, whatever the settings; upgrade it to compare or replace them")
 	}
 	if failed == nil && s.ID != 0 {
 		_, failed = s.finish(later, total)
@@ -127,7 +121,7 @@ func (s *importSession) discard(ctx context.Context, why error) error {
 // compare returns an error if stored events differ from their records. It suggests replacing an import only if that
 // loses none of its events.
 func (s *importSession) compare(ctx context.Context) error {
-	if len(s.shared) == 0 || s.ID == 0 {
+	if len(s.shared) == 0 {
 		return nil
 	}
 	advice := replaceMatching

@@ -13,8 +13,6 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-var errNoImports = entropy.Errorf(entropy.CodeNotFound, "this control plane cannot list, replace or remove imports").WithHint("upgrade it to 0.5.0 or later")
-
 func ledgerImportsCommand(a *cli.App) *cobra.Command {
 	return a.Group(&cobra.Command{Use: "imports", Short: "List and remove imports"}, importsListCommand(a), importsRemoveCommand(a))
 }
@@ -26,7 +24,7 @@ func importsListCommand(a *cli.App) *cobra.Command {
 		for before := int64(0); ; before = all[len(all)-1].ID {
 			page, err := in.Imports(ctx, before)
 			if err != nil {
-				return explainNotFound(ctx, in, err)
+				return err
 			}
 			if all = append(all, page...); len(page) < entropy.MaxIngest {
 				return cli.List(a, all, importTable)
@@ -62,7 +60,7 @@ func importsRemoveCommand(a *cli.App) *cobra.Command {
 		}
 		change, err := in.RemoveImport(ctx, id)
 		if err != nil {
-			return explainNotFound(ctx, in, err)
+			return err
 		}
 		noteLaterEvents(a, change)
 		return a.One(change, func() error { return a.Printf("removed import %d; %s\n", id, describeChange(change)) })
@@ -96,14 +94,4 @@ func noteLaterEvents(a *cli.App, c analysis.ImportChange) {
 	} else if c.Moved > 0 {
 		a.Notef("later events that are analyzed again: %d", c.Moved)
 	}
-}
-
-// explainNotFound returns errNoImports if that is the cause of err, and otherwise err.
-func explainNotFound(ctx context.Context, in analysis.ImportService, err error) error {
-	if entropy.ErrorCode(err) == entropy.CodeNotFound {
-		if _, probe := in.Imports(ctx, 1); entropy.ErrorCode(probe) == entropy.CodeNotFound {
-			return errNoImports
-		}
-	}
-	return err
 }

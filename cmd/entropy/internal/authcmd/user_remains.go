@@ -55,9 +55,6 @@ func noteRemains(ctx context.Context, a *cli.App, t *auth.TokenInfo) error {
 
 func noteKinds(ctx context.Context, a *cli.App, service cli.Client, principal string) error {
 	kinds, err := service.Kinds(ctx, "")
-	if entropy.ErrorCode(err) == entropy.CodeNotFound { // an older control plane
-		return nil
-	}
 	for i := range kinds {
 		if k := &kinds[i]; k.Owner == principal {
 			a.Notef("the actors of kind %s in tenant %s cannot run until another user defines it again", k.Name, k.Tenant)

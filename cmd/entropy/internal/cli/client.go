@@ -15,7 +15,7 @@ import (
 )
 
 // Client is the control plane API that the commands use. The program always uses an [entropy.Client]; test fakes
-// embed this interface. An older control plane returns [entropy.CodeNotFound] for calls that it does not support.
+// embed this interface.
 type Client interface {
 	entropy.Service
 	jobs.ActorService
@@ -37,7 +37,6 @@ type Client interface {
 	analysis.ImportService
 	jobs.KindService
 
-	APILevel() (level int, known bool)
 	ResolveJob(ctx context.Context, ref jobs.Ref) (jobs.Resolved, error)
 	WithRetries() entropy.Service
 

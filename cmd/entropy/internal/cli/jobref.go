@@ -37,7 +37,7 @@ func (a *App) ResolveJob(ctx context.Context, s Client, ref string) (entropy.Job
 	if ref == "" || jobref.IsGenerated(ref) {
 		return entropy.JobID(ref), core.ValidateID("job ID", ref)
 	}
-	found, err := a.resolve(ctx, s, jobs.Ref{Text: ref, Unique: a.uniqueNames, Optional: true})
+	found, err := s.ResolveJob(ctx, jobs.Ref{Text: ref, Unique: a.uniqueNames, Optional: true})
 	if found.Note != "" {
 		a.Notef("%s", found.Note)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/jobref"
 )
 
 const generated = "20000001-0000-7000-8000-00000000abcd"
@@ -21,12 +22,12 @@ const generated = "20000001-0000-7000-8000-00000000abcd"
 type jobList struct {
 	cli.Client
 	jobs     []*entropy.Job
-	old      bool // ignore filters, like an older control plane
 	requests int
 }
 
-// APILevel is 0, so that the client applies the rules itself.
-func (*jobList) APILevel() (int, bool) { return 0, true }
+func (s *jobList) ResolveJob(ctx context.Context, ref jobs.Ref) (jobs.Resolved, error) {
+	return jobref.Resolver{Source: s, Now: time.Now}.Resolve(ctx, ref)
+}
 
 func (s *jobList) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error) {
 	s.requests++
@@ -42,7 +43,7 @@ func (s *jobList) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error)
 func (s *jobList) Jobs(_ context.Context, f entropy.JobFilter) (page entropy.JobPage, err error) {
 	s.requests++
 	for _, j := range s.jobs {
-		if s.old || f.Selects(j) && (j.Array == nil || f.Number != 0) {
+		if f.Selects(j) && (j.Array == nil || f.Number != 0) {
 			page.Jobs = append(page.Jobs, j)
 		}
 	}
@@ -80,13 +81,6 @@ func TestResolveJob(t *testing.T) {
 		if got != want {
 			t.Errorf("%q: got %q, want %q", ref, got, want)
 		}
-	}
-}
-
-func TestResolveJobWithAnOlderControlPlane(t *testing.T) {
-	s := &jobList{old: true, jobs: []*entropy.Job{{ID: "bystander"}}}
-	if id, err := (&cli.App{Env: func(string) string { return "" }}).ResolveJob(t.Context(), s, "17"); id != "17" || err != nil {
-		t.Errorf("got %q, %v; want the reference unchanged", id, err)
 	}
 }
 
@@ -137,6 +131,10 @@ func (s *pagedList) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobP
 		page.Jobs, page.Next = page.Jobs[:1], f.Cursor+"+"
 	}
 	return page, err
+}
+
+func (s *pagedList) ResolveJob(ctx context.Context, ref jobs.Ref) (jobs.Resolved, error) {
+	return jobref.Resolver{Source: s, Now: time.Now}.Resolve(ctx, ref)
 }
 
 func TestSharedName(t *testing.T) {

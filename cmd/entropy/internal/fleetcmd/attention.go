@@ -10,18 +10,15 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-// attention fetches the problems that need an operator's attention. With an older control plane it falls back to the
-// alarms in status. If the request fails, the error goes into the result's Unchecked list, so that the caller can still
-// show the rest of the status.
+// attention fetches the problems that need an operator's attention. If the request fails, it returns the alarms in status,
+// and the error in the Unchecked list, so that the caller can still show the rest of the status.
 func attention(ctx context.Context, client cli.Client, status *entropy.Status) service.Attention {
 	alarms := service.Attention{Concerns: []service.Concern{}, Anomalies: []analysis.DeviationGroup{}, Unchecked: []string{}}
 	a, err := client.Attention(ctx)
 	if err == nil {
 		return a
 	}
-	if entropy.ErrorCode(err) != entropy.CodeNotFound {
-		alarms.Unchecked = append(alarms.Unchecked, "cannot check what needs attention: "+entropy.AsError(err).Message)
-	}
+	alarms.Unchecked = append(alarms.Unchecked, "cannot check what needs attention: "+entropy.AsError(err).Message)
 	for _, alarm := range status.Alarms {
 		alarms.Concerns = append(alarms.Concerns, service.Concern{Kind: service.ConcernAlarm, Key: "alarm:" + alarm, Title: alarm})
 	}

@@ -51,7 +51,7 @@ func evacuateCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		poll := evacuation.Ordered(&info, func(ctx context.Context) (entropy.WorkerInfo, error) { return findWorker(ctx, a, service, id) })
+		poll := evacuation.Ordered(func(ctx context.Context) (entropy.WorkerInfo, error) { return findWorker(ctx, a, service, id) })
 		if err := AwaitEvacuation(ctx, a, within, poll); err != nil || a.Global.Output != cli.OutputText {
 			return err
 		}

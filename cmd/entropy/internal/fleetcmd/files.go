@@ -187,11 +187,12 @@ func deleteFiles(ctx context.Context, a *cli.App, client cli.Client, ids []entro
 	var all service.DeletedFiles
 	var skipped []string
 	before, unmeasured := usageOfOwners(ctx, client, ids)
+	remove := client.DeleteFiles
+	if confirmed {
+		remove = client.DiscardFiles
+	}
 	for i, id := range ids {
-		deleted, err := client.DeleteFiles(ctx, id)
-		if confirmed && changes.IsOnlyCopy(err) { // an older control plane refuses DiscardFiles
-			deleted, err = client.DiscardFiles(ctx, id)
-		}
+		deleted, err := remove(ctx, id)
 		if changes.IsOnlyCopy(err) {
 			a.Notef("%s", entropy.AsError(err).Message)
 			skipped = append(skipped, cli.RefOf(ctx, client, id))

@@ -26,8 +26,7 @@ func (f *limitFlags) register(s *pflag.FlagSet) {
 }
 
 func (f *limitFlags) edit(p *entropy.Policy, given func(flag string) bool) error {
-	before := *cmp.Or(p.Limits, new(service.JobLimits))
-	l := before
+	l := *cmp.Or(p.Limits, new(service.JobLimits))
 	setIf(given("default-run-timeout"), &l.DefaultRunTimeout, entropy.Duration(f.defaultTime))
 	setIf(given("max-run-timeout"), &l.MaxRunTimeout, entropy.Duration(f.maxTime))
 	for _, m := range []struct {
@@ -46,9 +45,7 @@ func (f *limitFlags) edit(p *entropy.Policy, given func(flag string) bool) error
 		}
 		*m.to = n
 	}
-	if l != before { // control planes of earlier releases reject the field
-		p.Limits = &l
-	}
+	p.Limits = &l
 	return nil
 }
 

@@ -40,8 +40,6 @@ func usageCommand(a *cli.App) *cobra.Command {
 		}
 		report, err := client.Usage(ctx, q)
 		switch {
-		case entropy.ErrorCode(err) == entropy.CodeNotFound:
-			return entropy.Errorf(entropy.CodeNotFound, "this control plane does not report usage").WithHint("upgrade it to 0.4.0 or later")
 		case err != nil:
 			return err
 		case asCSV:

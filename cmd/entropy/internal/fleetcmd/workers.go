@@ -45,7 +45,7 @@ func listWorkers(a *cli.App, c *cobra.Command) *cobra.Command {
 			status, _ = client.Status(ctx) // on failure, the list only lacks some notes
 		}
 		now := a.Now()
-		return cli.List(a, workers, func(ws []entropy.WorkerInfo) *cli.Table { return workerTable(ws, alarms.Of(&status), now) })
+		return cli.List(a, workers, func(ws []entropy.WorkerInfo) *cli.Table { return workerTable(ws, status.AlarmDetails, now) })
 	})
 }
 
@@ -191,8 +191,8 @@ func modeCommand(a *cli.App, mode entropy.WorkerMode, short string) *cobra.Comma
 
 // noteResumed says what a resume has ended, and what still keeps the worker out of service.
 func noteResumed(a *cli.App, w *entropy.WorkerInfo, wasEvacuated bool) {
-	if w.Draining { // it is quarantined, or the control plane is of release 0.5.0
-		a.Notef("the evacuation has ended, but %[1]s was also drained or quarantined; to end that too, run: entropy worker resume %[1]s", w.ID)
+	if w.Draining { // it is quarantined
+		a.Notef("the evacuation has ended, but %[1]s is also quarantined; to end that too, run: entropy worker resume %[1]s", w.ID)
 	} else if wasEvacuated {
 		a.Notef("the evacuation of %s has ended, and so has any drain", w.ID)
 	}

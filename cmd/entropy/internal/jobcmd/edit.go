@@ -47,9 +47,7 @@ func editCommand(a *cli.App) *cobra.Command {
 		}
 		r.Operation.ID = entropy.NewID()
 		result, err := cli.Patiently(ctx, a, func() (jobs.EditResult, error) { return service.Edit(ctx, old.ID, r) })
-		if entropy.ErrorCode(err) == entropy.CodeNotFound && reasons.NoLevel(service) && reasons.UnknownRoute.In(entropy.AsError(err).Message) {
-			return errors.New("the control plane is of an earlier release, which cannot edit jobs; upgrade it")
-		} else if err != nil {
+		if err != nil {
 			return err
 		}
 		noteOldFiles(ctx, a, service, old, r.Change.Set.Project)

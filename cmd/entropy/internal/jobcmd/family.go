@@ -40,9 +40,6 @@ func drawChildren(ctx context.Context, a *cli.App, service cli.Client, j *entrop
 		return nil
 	}
 	page, err := service.Jobs(ctx, entropy.JobFilter{OmitEnv: true, Parent: j.ID, Limit: shownChildren})
-	if entropy.ErrorCode(err) == entropy.CodeInvalid { // an older control plane rejects the filter
-		return nil
-	}
 	if err != nil || len(page.Jobs) == 0 {
 		return err
 	}

@@ -23,8 +23,8 @@ func drawActor(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 		return nil
 	}
 	v, err := inspector.InspectActor(ctx, j.ID)
-	switch code := entropy.ErrorCode(err); {
-	case code == entropy.CodeForbidden, code == entropy.CodeNotFound: // an older control plane lacks the route
+	switch {
+	case entropy.ErrorCode(err) == entropy.CodeForbidden:
 		return nil
 	case err != nil:
 		return err

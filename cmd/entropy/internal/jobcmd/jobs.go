@@ -146,7 +146,7 @@ func listJobs(ctx context.Context, a *cli.App, f jobsFlags) error {
 	case !f.quiet && f.tree == "" && a.Global.Output == cli.OutputText && cli.IsTerminal(a.Stdout):
 		return drawRows(ctx, a, service, f.filter)
 	}
-	page, err := fullPage(ctx, service, f.filter)
+	page, err := service.Jobs(ctx, f.filter)
 	if err != nil {
 		return err
 	}
@@ -171,7 +171,7 @@ func printAllIDs(ctx context.Context, a *cli.App, service cli.Client, filter ent
 	members := make(map[entropy.JobID]int)
 	filter.Limit = entropy.MaxBatch
 	for more := true; more; more = filter.Cursor != "" {
-		page, err := fullPage(ctx, service, filter)
+		page, err := service.Jobs(ctx, filter)
 		if err != nil {
 			return err
 		}
@@ -208,31 +208,6 @@ func hasUncreated(ctx context.Context, service cli.Client, array entropy.JobID, 
 		return false, nil
 	}
 	return err == nil && j.Array != nil && j.Array.Count > max(n, jobs.MaxArray) && (!j.State.Terminal() || j.Array.States[entropy.Canceled] > 0), err
-}
-
-// fullPage lists jobs up to the filter's limit. When filtering by user or text it may need several requests, because an older
-// control plane can then return short pages. It also applies the User and Since filters itself, because an older
-// control plane ignores them.
-func fullPage(ctx context.Context, service cli.Client, filter entropy.JobFilter) (all entropy.JobPage, err error) {
-	check := entropy.JobFilter{User: filter.User, Since: filter.Since}
-	for limit := filter.Limit; ; {
-		page, err := service.Jobs(ctx, filter)
-		if err != nil {
-			return all, err
-		}
-		all.Next = page.Next
-		for _, j := range page.Jobs {
-			if check.Selects(j) || filter.Collapse && j.Array != nil { // an array may match through a retry
-				all.Jobs = append(all.Jobs, j)
-			} else if j.CreatedAt.Before(filter.Since) {
-				all.Next = "" // the following pages are older still
-			}
-		}
-		if filter.User+filter.Search == "" || all.Next == "" || len(all.Jobs) >= limit {
-			return all, nil
-		}
-		filter.Cursor, filter.Limit = all.Next, limit-len(all.Jobs)
-	}
 }
 
 func idTable(jobs []*entropy.Job) *cli.Table {

@@ -10,9 +10,9 @@ import (
 )
 
 // IncludingRetries asks the control plane to extend a change such as cancel from an array to its retries.
-func IncludingRetries(do cli.Change) Changer {
+func IncludingRetries(do func(entropy.Service, context.Context, entropy.JobID, entropy.Operation) (*entropy.Job, error)) Changer {
 	return func(service cli.Client, ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
-		j, err := cli.ChangeWithRetries(ctx, service, do, id, op)
+		j, err := do(service.WithRetries(), ctx, id, op)
 		if err != nil {
 			return nil, err
 		}

@@ -42,7 +42,7 @@ func Rows(ctx context.Context, service cli.Client, filter entropy.JobFilter) (pa
 // appendRows adds the matches that the list lacks, until it is full. A search, which reads every job, gets one page.
 func appendRows(ctx context.Context, service cli.Client, filter entropy.JobFilter, list *entropy.JobPage) error {
 	for {
-		page, err := fullPage(ctx, service, filter)
+		page, err := service.Jobs(ctx, filter)
 		for _, j := range page.Jobs {
 			if !slices.ContainsFunc(list.Jobs, func(listed *entropy.Job) bool { return listed.ID == j.ID }) {
 				list.Jobs = append(list.Jobs, withRetries(j))
@@ -73,7 +73,7 @@ func drawRows(ctx context.Context, a *cli.App, service cli.Client, filter entrop
 	if filter.Array == "" {
 		page, more, err = Rows(ctx, service, filter)
 	} else {
-		page, err = fullPage(ctx, service, filter)
+		page, err = service.Jobs(ctx, filter)
 		more, array = page.Next != "", cli.RefOf(ctx, service, filter.Array)
 	}
 	if err != nil {

@@ -60,9 +60,7 @@ func runIn(ctx context.Context, a *cli.App, job string, tty bool, command []stri
 		return err
 	}
 	conn, err := service.OpenTunnel(ctx, jobsapi.TunnelRequest{JobID: j.ID, Exec: x})
-	if entropy.ErrorCode(err) == entropy.CodeNotFound { // the job exists, so the route does not
-		return entropy.Errorf(entropy.CodeInvalid, "this control plane does not support --in").WithHint("upgrade it to 0.5.0 or later")
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	r := &runner{a: a, tty: x.Console.TTY, raised: make(chan os.Signal, 1)}

@@ -136,8 +136,7 @@ func (r *runner) serve(ctx context.Context, peer *tunnel.Peer, last int) error {
 		p.OK()
 		err = peer.Serve(conn)
 		r.endDownload()
-		// The job does not start without its client. A worker of an earlier release has no console for it during the
-		// download, and neither has one that lost the attempt.
+		// The job does not start without its client. A worker that lost the attempt has no console for it.
 		if entropy.ErrorCode(err) == entropy.CodeNotFound && peer.Attempt() == 0 {
 			if ended, err := r.ended(ctx, p); err != nil || ended {
 				return errors.Join(err, errNoStreams)

@@ -75,7 +75,7 @@ func printTable(ctx context.Context, a *cli.App, f jobsFlags, t tableFlags) erro
 	}
 	table, err := readTable(ctx, client, id, q, whole)
 	if err != nil {
-		return explainNoTable(ctx, client, id, err)
+		return err
 	}
 	if err := writeTable(a, &table, t.format); err != nil {
 		return err
@@ -103,17 +103,6 @@ func readTable(ctx context.Context, client cli.Client, id entropy.JobID, q servi
 		table.Rows, table.Next, table.Hidden = append(table.Rows, page.Rows...), page.Next, table.Hidden || page.Hidden
 	}
 	return table, err
-}
-
-// explainNoTable replaces the error of a control plane that has the array, but not the route.
-func explainNoTable(ctx context.Context, client cli.Client, id entropy.JobID, cause error) error {
-	if entropy.ErrorCode(cause) != entropy.CodeNotFound {
-		return cause
-	}
-	if j, err := client.Job(ctx, id); err != nil || j.Array == nil {
-		return cmp.Or(err, cause)
-	}
-	return entropy.Errorf(entropy.CodeNotFound, "this control plane does not make tables of arrays").WithHint("upgrade it to 0.6.0 or later")
 }
 
 func writeTable(a *cli.App, table *service.ArrayTable, format string) error {

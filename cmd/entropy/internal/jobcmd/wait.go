@@ -187,7 +187,7 @@ func (w *waiter) poll(ctx context.Context, ids []entropy.JobID, limit time.Durat
 	if w.original {
 		return w.service.Wait(ctx, ids, limit)
 	}
-	return cli.WaitWithRetries(ctx, w.service, ids, limit)
+	return w.service.WithRetries().Wait(ctx, ids, limit)
 }
 
 // inOrder is used when an actor waits for several jobs. It prints them in the order in which the journal recorded their

@@ -161,7 +161,7 @@ func examineStatus(s *entropy.Status) []finding {
 	if s.ClockUnsettled {
 		clock = finding{clock.Subject, levelFail, "unsettled: schedules, delays and deadlines are paused",
 			"run timedatectl status on the control plane's host; everything resumes once the clock has been correct and stable for 60s"}
-		for _, alarm := range alarms.Of(s) {
+		for _, alarm := range s.AlarmDetails {
 			if alarm.Kind == alarms.ClockUnsettled {
 				clock.Finding = "unsettled: " + alarms.Line(alarm)
 			}
@@ -205,7 +205,7 @@ func examineBus(s *entropy.Status) finding {
 
 // examineListen reports the workers that a missing --listen has cut off. It returns the zero value if there are none.
 func examineListen(s *entropy.Status) finding {
-	for _, a := range alarms.Of(s) {
+	for _, a := range s.AlarmDetails {
 		if a.Kind == alarms.LoopbackOnly {
 			return finding{"workers", levelWarn, a.Text, a.Hint}
 		}
@@ -235,7 +235,7 @@ func examineWorkers(workers []entropy.WorkerInfo) finding {
 
 // examineAlarms reports each alarm, except those that one of the earlier findings describes.
 func examineAlarms(s *entropy.Status, earlier []finding) (out []finding) {
-	for _, a := range alarms.Of(s) {
+	for _, a := range s.AlarmDetails {
 		t := alarms.TraitsOf(a.Kind)
 		f := findingOf(t, a.Text, a.Hint)
 		if !t.Standing || !slices.ContainsFunc(earlier, func(x finding) bool {
@@ -250,7 +250,7 @@ func examineAlarms(s *entropy.Status, earlier []finding) (out []finding) {
 // examineConcerns reports the open problems that are no alarms of the status, such as jobs that no worker can run.
 func examineConcerns(ctx context.Context, service cli.Client) (out []finding) {
 	a, err := service.Attention(ctx)
-	if err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound { // an older control plane lacks the route
+	if err != nil {
 		return []finding{findingOf(alarms.TraitsOf(alarms.Never), "not checked: "+entropy.AsError(err).Message, "")}
 	}
 	for i := range a.Concerns {

@@ -12,12 +12,12 @@ import (
 // caExpiryMargin is how long before it expires the CA should be rotated.
 const caExpiryMargin = 365 * 24 * time.Hour
 
-// examineAuthority checks the CA's expiry and reports an unfinished rotation. It returns nil if the control plane is
-// too old to support the call, or if the caller lacks permission.
+// examineAuthority checks the CA's expiry and reports an unfinished rotation. It returns nil if the caller lacks
+// permission.
 func examineAuthority(ctx context.Context, service cli.Client, now time.Time) []finding {
 	const subject = "authority"
 	s, err := service.Authority(ctx)
-	if code := entropy.ErrorCode(err); code == entropy.CodeNotFound || code == entropy.CodeForbidden {
+	if entropy.ErrorCode(err) == entropy.CodeForbidden {
 		return nil
 	}
 	switch {

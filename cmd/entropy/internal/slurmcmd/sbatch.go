@@ -173,10 +173,6 @@ func (b *batchJob) send(ctx context.Context) (service cli.Client, result entropy
 		return nil, result, err
 	}
 	_, err = cli.Patiently(ctx, b.a, func() ([]entropy.SubmitResult, error) { return service.CheckSubmit(ctx, []entropy.Submission{b.sub}) })
-	if err != nil && reasons.UnknownParameter("dry_run").In(err.Error()) { // at any API level, a server has the parameter only if its service can check
-		b.a.Notef("warning: the control plane is of an earlier release, so permissions and limits were not checked")
-		err = nil
-	}
 	return service, result, err
 }
 

@@ -320,7 +320,7 @@ func (b *batchJob) setMail() error {
 }
 
 // setSingleton makes the job wait for the user's unfinished jobs of the same name. This implements
-// --dependency=singleton. A control plane newer than 0.3.0 also adds any such jobs that the client's listing misses.
+// --dependency=singleton. The control plane also adds any such jobs that the client's listing misses.
 func (b *batchJob) setSingleton(ctx context.Context) error {
 	if !b.script.Translation.IsSingleton() {
 		return nil

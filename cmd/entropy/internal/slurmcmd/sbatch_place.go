@@ -42,18 +42,14 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 		Why: chain.why, Undecided: chain.undecided, InPlace: chain.inPlace, Inform: b.inform}
 	p.Ship = func(why string) error { return b.ship(ctx, p, why) }
 	report, err := p.Probe(ctx, spec)
-	if entropy.ErrorCode(err) == entropy.CodeNotFound {
-		return cli.Usagef("the control plane is of an earlier release, which cannot run batch scripts in your directory; upgrade it, or use entropy submit")
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	b.applyPolicy(report)
 	b.warnOfOutdated(report.Outdated)
 	err = p.Decide(report)
 	spec.Batch.Copy, spec.Batch.Exclude = p.Copy, p.Exclude
-	if report.Here {
-		b.locateEnvironment()
-	}
+	b.locateEnvironment()
 	if err == nil && b.outer != nil && !spec.Batch.Copy {
 		b.warnOfTemporaryDir()
 		// The new job learns that the calling job's attempt has ended when that attempt's TMPDIR disappears. A worker
@@ -63,7 +59,7 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 	if err != nil {
 		return err
 	}
-	b.warnOfLimits(report)
+	b.warnOfLimits()
 	if err := b.takeResults(chain); err != nil {
 		return err
 	}
@@ -251,14 +247,10 @@ var comparesTimes = lazyregexp.New(`(?m)^[^#\n]*?(\bls(?: +[^\s;&|)]+)*? +(?:-[A
 
 // warnOfLimits warns about the ways in which the job will behave differently because it runs in an uploaded copy rather
 // than in a shared directory.
-func (b *batchJob) warnOfLimits(report jobs.DirectoryReport) {
+func (b *batchJob) warnOfLimits() {
 	spec := &b.sub.Spec
 	if !shipped.Is(spec) {
 		return
-	}
-	if !report.Lasting {
-		b.a.Notef("warning: the control plane is of an earlier release, so a requeued job starts over without its files, " +
-			"and conflicts in a chain are not reported; upgrade it")
 	}
 	if array := b.sub.Array; array != nil && (array.MaxRunning == 1 || b.script.Translation.IsSingleton()) {
 		b.a.Notef("warning: the members of a shipped array do not get each other's files, even one at a time; " +

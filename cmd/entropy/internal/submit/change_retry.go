@@ -13,7 +13,7 @@ import (
 // RetryOptions are the options that a retry can change.
 var RetryOptions = slices.Concat([]string{"project", "links", "setup", "setup-file", "env", "run-timeout", "time"}, needOptions, retryEditOptions)
 
-// retryEditOptions need entropy.RetryChanges.Edit, which control planes before 0.5.0 refuse.
+// retryEditOptions need entropy.RetryChanges.Edit.
 var retryEditOptions = strings.Fields(`here input artifact artifacts-on payload image cwd secret priority worker require preemptible
 	queue-timeout grace max-attempts max-losses`)
 

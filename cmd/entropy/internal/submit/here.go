@@ -144,9 +144,7 @@ func (h *hereJob) followDependencies(ctx context.Context) error {
 
 func (h *hereJob) place(ctx context.Context) error {
 	report, err := h.Probe(ctx, h.spec)
-	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && !report.Here {
-		return cli.Usagef("the control plane is of an earlier release, which does not support --here; upgrade it, or use srun or sbatch")
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	h.Ship = func(why string) error { return h.ship(ctx, cli.Printable(why), len(report.Workers)) }
