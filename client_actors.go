@@ -12,11 +12,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/service"
 )
 
-var (
-	_ jobs.ActorService = (*Client)(nil)
-	_ jobs.StateService = (*Client)(nil)
-)
-
 // Actor returns the ID of the job whose token the client uses, or "" if the token is not a job token.
 func (c *Client) Actor() JobID { return c.transport.Actor() }
 
@@ -85,37 +80,32 @@ func (c *Client) Signal(ctx context.Context, id JobID, r jobs.SignalRequest) err
 	return c.call(ctx, call{Method: "POST", Path: jobPath(id, "/signal"), Body: r, Mutates: true})
 }
 
-// SaveState implements [jobs.StateService].
+// SaveState implements [jobs.ActorService].
 func (c *Client) SaveState(ctx context.Context, id JobID, s jobs.ActorState) error {
 	return c.call(ctx, call{Method: "POST", Path: jobPath(id, "/state"), Body: s, Mutates: true, Repeatable: true})
 }
 
-// LoadState implements [jobs.StateService].
+// LoadState implements [jobs.ActorService].
 func (c *Client) LoadState(ctx context.Context, id JobID) (jobs.ActorState, error) {
 	return fetch[jobs.ActorState](ctx, c, call{Method: "GET", Path: jobPath(id, "/state")})
 }
 
-// Ends implements [jobs.StateService].
+// Ends implements [jobs.ActorService].
 func (c *Client) Ends(ctx context.Context, id JobID, q jobs.EndQuery) (jobs.EndPage, error) {
 	return fetch[jobs.EndPage](ctx, c, call{Method: "POST", Path: jobPath(id, "/ends"), Body: q, Wait: min(q.Wait.D(), service.MaxWait), Repeatable: true})
 }
 
-// InspectActor implements [jobs.ActorInspector].
+// InspectActor implements [jobs.ActorService].
 func (c *Client) InspectActor(ctx context.Context, id JobID) (jobs.ActorView, error) {
 	return fetch[jobs.ActorView](ctx, c, call{Method: "GET", Path: jobPath(id, "/actor")})
 }
 
-// SkipMessage implements [jobs.ActorInspector].
+// SkipMessage implements [jobs.ActorService].
 func (c *Client) SkipMessage(ctx context.Context, id JobID, number uint64) error {
 	return c.call(ctx, call{Method: "POST", Path: jobPath(id, "/messages/"+strconv.FormatUint(number, 10)+"/skip"), Mutates: true, Repeatable: true})
 }
 
-var (
-	_ jobs.KindService = (*Client)(nil)
-	_ jobs.TurnService = (*Client)(nil)
-)
-
-// DefineKind implements [jobs.KindService].
+// DefineKind implements [jobs.ActorService].
 func (c *Client) DefineKind(ctx context.Context, kind string, spec JobSpec) error {
 	if err := core.ValidateID("kind", kind); err != nil {
 		return err
@@ -123,7 +113,7 @@ func (c *Client) DefineKind(ctx context.Context, kind string, spec JobSpec) erro
 	return c.call(ctx, call{Method: "PUT", Path: "/v1/kinds/" + kind, Body: &spec, Mutates: true, Repeatable: true})
 }
 
-// SendNamed implements [jobs.KindService]. It generates an idempotency key if the message has none, so that a repeated
+// SendNamed implements [jobs.ActorService]. It generates an idempotency key if the message has none, so that a repeated
 // request does not store the message twice.
 func (c *Client) SendNamed(ctx context.Context, m jobs.NamedMessage) (jobs.NamedReceipt, error) {
 	if m.Key == "" {
@@ -133,7 +123,7 @@ func (c *Client) SendNamed(ctx context.Context, m jobs.NamedMessage) (jobs.Named
 		Mutates: true, Repeatable: true})
 }
 
-// NamedActor implements [jobs.KindService].
+// NamedActor implements [jobs.ActorService].
 func (c *Client) NamedActor(ctx context.Context, tenant string, name jobs.ActorName) (*Job, error) {
 	q := url.Values{"kind": {name.Kind}, "name": {name.Name}}
 	if tenant != "" {
@@ -142,7 +132,7 @@ func (c *Client) NamedActor(ctx context.Context, tenant string, name jobs.ActorN
 	return fetch[*Job](ctx, c, call{Method: "GET", Path: "/v1/actors", Query: q})
 }
 
-// CommitTurns implements [jobs.TurnService].
+// CommitTurns implements [jobs.ActorService].
 func (c *Client) CommitTurns(ctx context.Context, id JobID, commit jobs.TurnCommit) (jobs.TurnBatch, error) {
 	return fetch[jobs.TurnBatch](ctx, c, call{Method: "POST", Path: jobPath(id, "/turns"), Body: &commit, Wait: service.MaxWait, Mutates: true, Repeatable: true})
 }

@@ -91,7 +91,7 @@ func (c *Client) ReplayDeadLetter(ctx context.Context, id string, op Operation) 
 	return fetch[ActionResult](ctx, c, call{Method: "POST", Path: deadLetterPath(id, "/replay"), Body: op, Mutates: true, Repeatable: true})
 }
 
-// ForceReplay implements [actions.ReplayForcer].
+// ForceReplay implements [Service].
 func (c *Client) ForceReplay(ctx context.Context, id string, op Operation) (ActionResult, error) {
 	return fetch[ActionResult](ctx, c, call{Method: "POST", Path: deadLetterPath(id, "/force-replay"), Body: op, Mutates: true, Repeatable: true})
 }
@@ -218,8 +218,6 @@ func (c *Client) DropDeadItem(ctx context.Context, id int64) error {
 
 func deadItemPath(id int64) string { return "/v1/ingest/dead/" + strconv.FormatInt(id, 10) }
 
-var _ analysis.ImportService = (*Client)(nil)
-
 // importWait is how long the control plane may take to replace or remove an import.
 const importWait = time.Hour
 
@@ -283,17 +281,17 @@ func (c *Client) Deviations(ctx context.Context, f DeviationFilter) ([]Deviation
 	return list.Deviations, err
 }
 
-// Mute implements [analysis.MuteService].
+// Mute implements [analysis.EntropyService].
 func (c *Client) Mute(ctx context.Context, m analysis.EntropyMute) (analysis.EntropyMute, error) {
 	return fetch[analysis.EntropyMute](ctx, c, call{Method: "POST", Path: "/v1/entropy/mutes", Body: m, Mutates: true})
 }
 
-// Unmute implements [analysis.MuteService].
+// Unmute implements [analysis.EntropyService].
 func (c *Client) Unmute(ctx context.Context, id string) error {
 	return c.call(ctx, call{Method: "DELETE", Path: "/v1/entropy/mutes/" + url.PathEscape(id), Mutates: true})
 }
 
-// Mutes implements [analysis.MuteService].
+// Mutes implements [analysis.EntropyService].
 func (c *Client) Mutes(ctx context.Context) ([]analysis.EntropyMute, error) {
 	list, err := fetch[analysis.EntropyMuteList](ctx, c, call{Method: "GET", Path: "/v1/entropy/mutes"})
 	return list.Mutes, err

@@ -37,9 +37,7 @@ func (c *Client) HasBlobs(ctx context.Context, sha256 []string) ([]string, error
 	return missing, nil
 }
 
-var _ jobs.BlobResumer = (*Client)(nil)
-
-// ResumeBlob implements [jobs.BlobResumer].
+// ResumeBlob implements [Service].
 func (c *Client) ResumeBlob(ctx context.Context, sha256 string, size, offset int64, r io.Reader) (int64, error) {
 	var stored service.Stored
 	query := url.Values{"size": {strconv.FormatInt(size, 10)}, "offset": {strconv.FormatInt(offset, 10)}}
@@ -95,7 +93,7 @@ func (c *Client) ArchiveArtifacts(ctx context.Context, q ArtifactQuery) (io.Read
 	return resp.Body, nil
 }
 
-// ArchiveCheckpoint implements [jobs.CheckpointArchiver].
+// ArchiveCheckpoint implements [Service].
 func (c *Client) ArchiveCheckpoint(ctx context.Context, id JobID, manifest string) (io.ReadCloser, error) {
 	resp, err := c.open(ctx, jobPath(id, "/checkpoints/"+url.PathEscape(manifest)), nil)
 	if err != nil {

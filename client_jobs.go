@@ -26,8 +26,7 @@ func (c *Client) Submit(ctx context.Context, subs []Submission) ([]SubmitResult,
 	return c.submit(ctx, subs, nil)
 }
 
-// CheckSubmit is a dry run of Submit: it creates nothing, and fails if any job would be refused.
-// Inputs need not be uploaded.
+// CheckSubmit implements [Service].
 func (c *Client) CheckSubmit(ctx context.Context, subs []Submission) ([]SubmitResult, error) {
 	return c.submit(ctx, subs, url.Values{"dry_run": {"1"}})
 }
@@ -190,12 +189,12 @@ func (c *Client) Release(ctx context.Context, id JobID, op Operation) (*Job, err
 	return c.act(ctx, id, "release", op)
 }
 
-// Requeue implements [jobs.Requeuer].
+// Requeue implements [Service].
 func (c *Client) Requeue(ctx context.Context, id JobID, op Operation) (*Job, error) {
 	return c.act(ctx, id, "requeue", op)
 }
 
-// Edit implements [jobs.Editor].
+// Edit implements [Service].
 func (c *Client) Edit(ctx context.Context, id JobID, r EditRequest) (jobs.EditResult, error) {
 	return fetch[jobs.EditResult](ctx, c, call{Method: "POST", Path: jobPath(id, "/edit"), Body: r, Mutates: true, Repeatable: r.Operation.ID != ""})
 }
@@ -396,7 +395,7 @@ func (c *Client) CreateSchedule(ctx context.Context, spec ScheduleSpec, op Opera
 	return fetch[ScheduleInfo](ctx, c, call{Method: "POST", Path: "/v1/schedules", Body: ScheduleRequest{spec, op}, Mutates: true, Repeatable: true})
 }
 
-// UpdateSchedule implements [schedules.ScheduleUpdater].
+// UpdateSchedule implements [Service].
 func (c *Client) UpdateSchedule(ctx context.Context, change ScheduleSpec, op Operation) (ScheduleInfo, error) {
 	return fetch[ScheduleInfo](ctx, c, call{Method: "POST", Path: schedulePath(change.Name, "/update"),
 		Body: ScheduleRequest{change, op}, Mutates: true, Repeatable: op.ID != ""})

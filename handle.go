@@ -272,9 +272,6 @@ const maxStopChecks = 16
 // warnIfStopped logs a warning if MaxFailures holds one of the jobs or a job that they wait for, and reports whether it did.
 // A failed lookup is ignored, because the next round repeats it.
 func warnIfStopped(ctx context.Context, s Service, ids ...JobID) bool {
-	if _, ok := s.(jobs.Editor); !ok { // such a service does not support MaxFailures
-		return false
-	}
 	ids = slices.Clone(ids[:min(len(ids), maxStopChecks/4)])
 	for i := 0; i < min(len(ids), maxStopChecks); i++ {
 		switch j, err := s.Job(ctx, ids[i]); {
@@ -329,7 +326,7 @@ func Ended(ctx context.Context, s Service, ids ...JobID) iter.Seq2[*Job, error] 
 
 // actorClient is a service that may present an actor's token.
 type actorClient interface {
-	jobs.StateService
+	Service
 	Actor() JobID
 }
 
@@ -367,17 +364,13 @@ type SendOption func(*jobs.Outgoing)
 // WithKey sets a message's idempotency key, which also deduplicates across the sender's attempts; see [jobs.Outgoing].
 func WithKey(key string) SendOption { return func(m *jobs.Outgoing) { m.Key = key } }
 
-// actors returns the handle's service as an [jobs.ActorService]. It returns an error for a nil handle, which stands for the
+// actors returns the handle's service. It returns an error for a nil handle, which stands for the
 // missing parent of a job or the missing sender of a message.
 func (h *Handle) actors() (jobs.ActorService, error) {
 	if h == nil {
 		return nil, Errorf(CodeInvalid, "there is no such job: the parent or the sender is not an actor")
 	}
-	s, ok := h.service.(jobs.ActorService)
-	if !ok {
-		return nil, Errorf(CodeInvalid, "%T does not support messages or signals", h.service)
-	}
-	return s, nil
+	return h.service, nil
 }
 
 // Send stores body, as JSON, in the mailbox of the job, which must be an actor. It retries through a restart of the

@@ -243,7 +243,6 @@ func TestHandleEvents(t *testing.T) {
 // stoppedSweep has a job that waits for a stopped array, and ends in every third wait.
 type stoppedSweep struct {
 	entropy.Service
-	jobs.Editor
 	waits int
 }
 

@@ -59,7 +59,7 @@ func (s *System) Prioritize(ctx context.Context, id entropy.JobID, priority int,
 	return s.operate(ctx, newJobOperation(ctx, entropy.VerbPrioritize, id, op, priority))
 }
 
-// Requeue implements jobs.Requeuer.
+// Requeue implements entropy.Service.
 func (s *System) Requeue(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
 	if _, err := s.jobs.FindJob(ctx, id); err != nil {
 		return nil, err

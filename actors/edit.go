@@ -19,7 +19,7 @@ import (
 
 const verbEdit = "edit"
 
-// Edit implements jobs.Editor.
+// Edit implements entropy.Service.
 func (s *System) Edit(ctx context.Context, id entropy.JobID, r entropy.EditRequest) (result jobs.EditResult, err error) {
 	r.Change.Set = cloneSpec(&r.Change.Set)
 	e := &editing{s: s, cmd: jobs.Edit{EditRequest: r, Principal: core.PrincipalFrom(ctx).String()}}

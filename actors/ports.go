@@ -107,8 +107,6 @@ type Liveness struct {
 type (
 	// Store keeps inputs, artifacts and logs.
 	Store = content.Store
-	// UploadStore is an optional extension of [Store] for resumable uploads and for isolating tenants' content.
-	UploadStore = content.UploadStore
 	// CheckpointStore keeps the parts of jobs' checkpoints.
 	CheckpointStore = checkpoints.Store
 	// DiskStore measures and frees disk space.

@@ -92,9 +92,6 @@ type System struct {
 var (
 	_ entropy.Service          = (*System)(nil)
 	_ service.WorkerService    = (*System)(nil)
-	_ jobs.ActorService        = (*System)(nil)
-	_ jobs.BlobResumer         = (*System)(nil)
-	_ jobs.Editor              = (*System)(nil)
 	_ service.DiskService      = (*System)(nil)
 	_ jobs.ResultWorkerService = (*System)(nil)
 )

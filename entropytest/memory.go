@@ -13,9 +13,8 @@ import (
 )
 
 // Memory is a control plane in memory: the actors of a real one, over a journal and a store
-// without a disk. It has the methods of [entropy.Service], [service.WorkerService],
-// [jobs.ActorService], [jobs.KindService] and [schedules.ScheduleUpdater], passes [Service], and is safe for
-// concurrent use.
+// without a disk. It has the methods of [entropy.Service] and [service.WorkerService],
+// passes [Service], and is safe for concurrent use.
 //
 // It is made for tests: nothing is durable, no lease ever expires by itself, and an assignment
 // that is not ACKed waits forever. A worker is never lost, so it must leave before it registers
@@ -28,11 +27,6 @@ type Memory struct{ services }
 type services interface {
 	entropy.Service
 	service.WorkerService
-	jobs.ActorService
-	jobs.StateService
-	schedules.ScheduleUpdater
-	jobs.KindService
-	jobs.TurnService
 }
 
 // NewMemory returns an empty in-memory control plane.

@@ -37,16 +37,11 @@ func TestBehaviorInBubble(t *testing.T) {
 	}
 }
 
-// Every method of Memory is public API that must be supported forever, so it must not expose the actor system's other methods.
+// Memory is public API, so it must not expose the actor system's other methods.
 func TestMemoryHasNoOtherMethods(t *testing.T) {
 	type promised interface {
 		entropy.Service
 		service.WorkerService
-		jobs.ActorService
-		jobs.StateService
-		schedules.ScheduleUpdater
-		jobs.KindService
-		jobs.TurnService
 		Fabric() entropytest.Fabric
 	}
 	var m promised = entropytest.NewMemory()

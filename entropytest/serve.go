@@ -181,17 +181,17 @@ func (l actorLab) Receive(ctx context.Context, q jobs.MailQuery) (jobs.MailPage,
 	return l.Memory.Receive(core.WithPrincipal(ctx, l.who), q)
 }
 
-// SaveState implements jobs.StateService.
+// SaveState implements jobs.ActorService.
 func (l actorLab) SaveState(ctx context.Context, id entropy.JobID, s jobs.ActorState) error {
 	return l.Memory.SaveState(core.WithPrincipal(ctx, l.who), id, s)
 }
 
-// CommitTurns implements [jobs.TurnService].
+// CommitTurns implements [jobs.ActorService].
 func (l actorLab) CommitTurns(ctx context.Context, id entropy.JobID, c jobs.TurnCommit) (jobs.TurnBatch, error) {
 	return l.Memory.CommitTurns(core.WithPrincipal(ctx, l.who), id, c)
 }
 
-// SendNamed implements [jobs.KindService].
+// SendNamed implements [jobs.ActorService].
 func (l actorLab) SendNamed(ctx context.Context, m jobs.NamedMessage) (jobs.NamedReceipt, error) {
 	return l.Memory.SendNamed(core.WithPrincipal(ctx, l.who), m)
 }

@@ -67,7 +67,7 @@ func TestOldStatesAwaitPrune(t *testing.T) {
 	l.wantPruneAdvice(<-results)
 	l.wantPruneAdvice(actor.Send(l.ctx, ""))
 	plain := core.WithPrincipal(l.ctx, core.Principal{Role: core.RoleJob, Name: "plain"})
-	err := l.control.Service().(jobs.StateService).SaveState(plain, "plain", jobs.ActorState{Value: []byte("1")})
+	err := l.control.Service().SaveState(plain, "plain", jobs.ActorState{Value: []byte("1")})
 	if entropy.ErrorCode(err) != entropy.CodeOverloaded {
 		t.Errorf("an actor that is not persistent must be told to wait, got %v", err)
 	}

@@ -377,7 +377,7 @@ func (c *Control) openServer() (err error) {
 		return err
 	}
 	conf := api.Config{
-		Service: c.Service(), Worker: enroll.Tell(c.system, c.keys, c.authority), Tunnels: c.system, Actors: c.system,
+		Service: c.Service(), Worker: enroll.Tell(c.system, c.keys, c.authority), Tunnels: c.system,
 		Batch: c.system, Waiting: c.system.Waiting, Tenants: c.system.Tenants, Disk: c.system, Transfers: c.system,
 		Auth: c.auth, Tokens: c.tokens, Secrets: c.vault, Keys: c.keys, Authority: c.authority, Members: c.Members,
 		Ingest: c.Ingest(), Analytics: c.Analytics(), Entropy: c.Entropy(), Rules: c.Rules(),

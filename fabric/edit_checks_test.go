@@ -77,7 +77,7 @@ func TestFetchAfterProjectEdit(t *testing.T) {
 	m, ctx, old, fixed := newModel(t, 1, t.TempDir(), t.TempDir()), t.Context(), t.TempDir(), t.TempDir()
 	service := m.control.Service()
 	a := m.startJob("j", entropy.JobSpec{Project: m.uploadCode(old, "old")})
-	_, err := service.(jobs.Editor).Edit(ctx, "j", editTo(entropy.JobSpec{Project: m.uploadCode(fixed, "fixed")}))
+	_, err := service.Edit(ctx, "j", editTo(entropy.JobSpec{Project: m.uploadCode(fixed, "fixed")}))
 	m.must(err)
 	m.deliverChangesOf(a, jobs.OutcomeStopped, entropy.ReasonEvacuate)
 	c := jobs.Completion{JobID: "j", AssignmentID: m.startAttempt("j").AssignmentID, Outcome: jobs.OutcomeSucceeded}

@@ -75,7 +75,7 @@ func TestEditLargeArray(t *testing.T) {
 	l.must(err)
 	// Over HTTP, a slow machine could exceed the server's write timeout.
 	asAdmin := core.WithPrincipal(ctx, core.Principal{Role: core.RoleAdmin, Name: "admin"})
-	r, err := l.control.Service().(jobs.Editor).Edit(asAdmin, "big", editTo(entropy.JobSpec{Command: []string{"new", "{}"}}))
+	r, err := l.control.Service().Edit(asAdmin, "big", editTo(entropy.JobSpec{Command: []string{"new", "{}"}}))
 	if err != nil || r.Changed != 20_000 {
 		t.Errorf("%d jobs changed: %v", r.Changed, err)
 	}

@@ -115,7 +115,7 @@ func EmptyTrashAt(ctx context.Context, c *Control, now time.Time) error {
 func DiskOf(c *Control) service.DiskService { return c.system }
 
 // ResumerOf returns the service that resumes uploads.
-func ResumerOf(c *Control) jobs.BlobResumer { return c.system }
+func ResumerOf(c *Control) entropy.Service { return c.system }
 
 // JobToken returns the token of an actor's attempt.
 func JobToken(c *Control, held entropy.Held) (string, error) { return c.tokens.JobToken(held) }

@@ -53,7 +53,7 @@ func TestHistoryInClickHouseAlone(t *testing.T) {
 	for month := 12; month > 0; month-- {
 		run(month, 10*time.Minute+time.Duration(month*7%5)*10*time.Second)
 	}
-	if _, err := c.Entropy().(analysis.MuteService).Mute(t.Context(), analysis.EntropyMute{Entity: "other:", From: now, Until: now.Add(time.Hour)}); err != nil {
+	if _, err := c.Entropy().Mute(t.Context(), analysis.EntropyMute{Entity: "other:", From: now, Until: now.Add(time.Hour)}); err != nil {
 		t.Fatal(err)
 	}
 	await.Until(t, "ClickHouse has everything", func() bool { s, _ := c.ClickHouse(); return s.Met && s.Behind == 0 })
@@ -67,7 +67,7 @@ func TestHistoryInClickHouseAlone(t *testing.T) {
 
 	c, _ = startControl(t, cfg)
 	awaitAnalyzer(t, c, func(st *entropy.EntropyStatus) bool { return st.History == "clickhouse" })
-	if mutes, err := c.Entropy().(analysis.MuteService).Mutes(t.Context()); err != nil || len(mutes) != 1 {
+	if mutes, err := c.Entropy().Mutes(t.Context()); err != nil || len(mutes) != 1 {
 		t.Errorf("mutes %+v: %v", mutes, err)
 	}
 	run(0, 50*time.Minute)

@@ -17,7 +17,7 @@ import (
 // importBatch imports items as one batch, in place of another unless replaces is 0.
 func importBatch(t *testing.T, c *fabric.Control, replaces int64, items []json.RawMessage) int64 {
 	t.Helper()
-	service := c.Ingest().(analysis.ImportService)
+	service := c.Ingest()
 	m, err := service.BeginImport(t.Context(), analysis.ImportSpec{Replaces: replaces})
 	for some := range slices.Chunk(items, entropy.MaxIngest) {
 		if err == nil {

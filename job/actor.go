@@ -52,14 +52,12 @@ func (r *Run) Parent() *Handle {
 // Self returns a handle for the current actor. Sending it a message with [Delay] sets a timer.
 func (r *Run) Self() *Handle { return entropy.Attach(r.Lab(), r.JobID) }
 
-// serviceOf returns one of the services that only an actor has.
-func serviceOf[S any](r *Run) (none S, _ error) {
-	if r != nil {
-		if s, ok := r.Own.(S); ok {
-			return s, nil
-		}
+// ownLab returns the client that acts as the actor, or ErrNotActor.
+func ownLab(r *Run) (Lab, error) {
+	if r == nil || r.Own == nil {
+		return nil, ErrNotActor
 	}
-	return none, ErrNotActor
+	return r.Own, nil
 }
 
 // Message is one message from an actor's mailbox.
@@ -77,7 +75,7 @@ type Message[T any] struct {
 // Reply answers the message; see [entropy.Handle.Ask]. Only the first reply counts. Later ones, such as from another
 // attempt, are ignored.
 func (m Message[T]) Reply(ctx context.Context, body any) error {
-	s, err := serviceOf[jobs.ActorService](m.to)
+	s, err := ownLab(m.to)
 	if err != nil {
 		return err
 	}
@@ -92,7 +90,7 @@ func (m Message[T]) Reply(ctx context.Context, body any) error {
 // attempts cannot receive them. An attempt may resume from any retained checkpoint, so discard only messages that were
 // processed before the oldest one was saved.
 func (r *Run) Done(ctx context.Context, through uint64) error {
-	s, err := serviceOf[jobs.ActorService](r)
+	s, err := ownLab(r)
 	if err != nil {
 		return err
 	}

@@ -41,11 +41,7 @@ func DefineActor[S, M any](kind string, options ...Option) ActorKind[S, M] {
 
 // Define stores the kind in the cluster, or replaces its spec. Each actor uses the new spec from its next attempt.
 func (k ActorKind[S, M]) Define(ctx context.Context, lab Lab) error {
-	s, err := kindService(lab)
-	if err != nil {
-		return err
-	}
-	return repeat(ctx, func() error { return s.DefineKind(ctx, k.name, *kindSpec(k.name, k.options)) })
+	return repeat(ctx, func() error { return lab.DefineKind(ctx, k.name, *kindSpec(k.name, k.options)) })
 }
 
 // Named returns the address of an actor. The name is any text of 1 to 256 bytes. The first message creates the actor.
@@ -59,14 +55,6 @@ func kindSpec(kind string, options []Option) *Spec {
 		option(&r)
 	}
 	return &r.Spec
-}
-
-func kindService(lab Lab) (jobs.KindService, error) {
-	s, ok := lab.(jobs.KindService)
-	if !ok {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%T does not support named actors", lab)
-	}
-	return s, nil
 }
 
 // ActorRef is the address of a named actor that receives messages of type M. It is safe for concurrent use.
@@ -127,16 +115,12 @@ func (a ActorRef[M]) store(ctx context.Context, lab Lab, body M, wait time.Durat
 	if out.Delay != 0 {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "a message to a named actor cannot be delayed: use Turn.Timer")
 	}
-	s, err := kindService(lab)
-	if err != nil {
-		return nil, err
-	}
 	m, err := a.message(body)
 	if err != nil {
 		return nil, err
 	}
 	m.Key, m.Wait = cmp.Or(out.Key, entropy.NewID()), Duration(wait)
-	d := &delivery{lab: lab, service: s, message: m}
+	d := &delivery{lab: lab, message: m}
 	if err := repeat(ctx, func() error { return d.send(ctx) }); err != nil {
 		return nil, fmt.Errorf("send to %s with the key %q: %w", a.name, m.Key, err)
 	}
@@ -147,13 +131,12 @@ func (a ActorRef[M]) store(ctx context.Context, lab Lab, body M, wait time.Durat
 // delivery is a message from outside and its latest receipt.
 type delivery struct {
 	lab     Lab
-	service jobs.KindService
 	message jobs.NamedMessage
 	receipt jobs.NamedReceipt
 }
 
 func (d *delivery) send(ctx context.Context) error {
-	receipt, err := d.service.SendNamed(ctx, d.message)
+	receipt, err := d.lab.SendNamed(ctx, d.message)
 	if err == nil {
 		d.receipt = receipt
 	}
@@ -185,7 +168,7 @@ func (d *delivery) whyLate(ctx context.Context) string {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), heldTimeout)
 	defer cancel()
-	j, err := d.service.NamedActor(ctx, d.message.Tenant, d.message.To)
+	j, err := d.lab.NamedActor(ctx, d.message.Tenant, d.message.To)
 	if err != nil {
 		return ""
 	}

@@ -17,21 +17,13 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// kindLister is a [Lab] that can list its kinds of actors, as a client and a control plane can.
-type kindLister interface {
-	Kinds(ctx context.Context, tenant string) ([]jobs.ActorKind, error)
-}
-
-var _ kindLister = (*entropy.Client)(nil)
-
 // comparedKinds holds the declarations that this process has compared with their stored kinds.
 var comparedKinds sync.Map
 
 // warnOfIgnoredOptions logs a warning if the stored kind differs from the options of [DefineActor]. It reads the kinds once
 // for each declaration, or again at the next message if that fails for a temporary reason.
 func warnOfIgnoredOptions(ctx context.Context, lab Lab, kind string, options []Option) {
-	lister, ok := lab.(kindLister)
-	if !ok || len(options) == 0 {
+	if len(options) == 0 {
 		return
 	}
 	spec := kindSpec("", options) // without the default handler: the stored kind may run a command
@@ -40,7 +32,7 @@ func warnOfIgnoredOptions(ctx context.Context, lab Lab, kind string, options []O
 	if _, compared := comparedKinds.LoadOrStore(key, true); compared || err != nil {
 		return
 	}
-	kinds, err := lister.Kinds(ctx, spec.Tenant)
+	kinds, err := lab.Kinds(ctx, spec.Tenant)
 	if retry.Transient(err) || ctx.Err() != nil {
 		comparedKinds.Delete(key)
 	}

@@ -75,7 +75,6 @@ func TestRollbackDropsOnlyEmptyFields(t *testing.T) {
 // storedKinds accepts every message, and counts how often its kinds are listed.
 type storedKinds struct {
 	Lab
-	jobs.KindService
 	kinds []jobs.ActorKind
 	lists int
 }

@@ -44,7 +44,7 @@ const confirmTimeout = 5 * time.Second
 func Receive[T any](ctx context.Context, options ...ReceiveOption) iter.Seq2[Message[T], error] {
 	return func(yield func(Message[T], error) bool) {
 		r := Current(ctx)
-		s, err := serviceOf[jobs.ActorService](r)
+		s, err := ownLab(r)
 		if err != nil {
 			yield(Message[T]{}, err)
 			return

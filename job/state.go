@@ -13,7 +13,7 @@ import (
 // Load returns the state that the current actor saved last, or the zero value.
 func Load[T any](ctx context.Context) (state T, err error) {
 	r := Current(ctx)
-	s, err := serviceOf[jobs.StateService](r)
+	s, err := ownLab(r)
 	if err != nil {
 		return state, err
 	}
@@ -41,7 +41,7 @@ func Sleep(ctx context.Context, state any) error {
 
 func save(ctx context.Context, state any, sleep bool) error {
 	r := Current(ctx)
-	s, err := serviceOf[jobs.StateService](r)
+	s, err := ownLab(r)
 	if err != nil {
 		return err
 	}

@@ -46,7 +46,7 @@ func (k ActorKind[S, M]) Handle(do func(t *Turn, state *S, message M) (reply any
 
 func (k ActorKind[S, M]) handler(do func(*Turn, *S, M) (any, error), rejectsAsks bool) Handler {
 	return Handler{k.name, func(ctx context.Context, run *Run) (any, error) {
-		s, err := serviceOf[jobs.TurnService](run)
+		s, err := ownLab(run)
 		if err != nil {
 			return nil, Permanent(fmt.Errorf("%s is a kind of named actors: send one a message instead of submitting a job", k.name))
 		}
@@ -68,7 +68,7 @@ type turnLoop[S, M any] struct {
 }
 
 // serve runs and commits batches until the actor must sleep or a turn fails.
-func (l *turnLoop[S, M]) serve(ctx context.Context, s jobs.TurnService) error {
+func (l *turnLoop[S, M]) serve(ctx context.Context, s jobs.ActorService) error {
 	batch, err := s.CommitTurns(ctx, l.run.JobID, jobs.TurnCommit{})
 	l.actor, l.tenant, l.state = batch.Actor, batch.Tenant, batch.State
 	turnCtx := context.WithValue(ctx, turnKey{}, true)

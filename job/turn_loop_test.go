@@ -148,7 +148,6 @@ func TestTurnCommits(t *testing.T) {
 // flakyKinds loses its first response, and is then unavailable until a given time.
 type flakyKinds struct {
 	Lab
-	jobs.KindService
 	until time.Time
 	keys  map[string]int
 }

@@ -1,7 +1,6 @@
 package actions
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/entropy-fabric/entropy/api/core"
@@ -9,14 +8,6 @@ import (
 
 // HurdleLateSuccess is the hurdle code for an action whose executor reported success after the action had ended.
 const HurdleLateSuccess = "late_success"
-
-// ReplayForcer is implemented by services that can replay a failed action's dead letter even if an executor later
-// reported that the action had succeeded.
-type ReplayForcer interface {
-	// ForceReplay is like ReplayDeadLetter of [ActionService], but does not return CodeConflict
-	// if an executor has reported that it did the work.
-	ForceReplay(ctx context.Context, id string, op core.Operation) (ActionResult, error)
-}
 
 // LateSuccess returns an attempt whose executor reported success after the action had
 // ended, or nil. The action keeps its outcome, but the work was done.

@@ -41,6 +41,9 @@ type ActionService interface {
 	// DropDeadLetter discards a dead letter. It is idempotent. It returns CodeNotFound, or CodeConflict if the dead
 	// letter was replayed.
 	DropDeadLetter(ctx context.Context, id string, op core.Operation) (*DeadLetter, error)
+	// ForceReplay is like ReplayDeadLetter, but does not return CodeConflict
+	// if an executor has reported that it did the work.
+	ForceReplay(ctx context.Context, id string, op core.Operation) (ActionResult, error)
 }
 
 // ActionResult is the outcome of a request.

@@ -53,7 +53,7 @@ type ImportList struct {
 	Imports []Import `json:"imports"`
 }
 
-// ImportService manages imports. Control planes before 0.5.0 answer every call with CodeNotFound.
+// ImportService is the part of [IngestService] that manages imports.
 type ImportService interface {
 	// BeginImport creates an import. Send its records with [IngestRequest.Import] set to its ID.
 	BeginImport(ctx context.Context, spec ImportSpec) (Import, error)

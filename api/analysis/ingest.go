@@ -109,6 +109,7 @@ type IngestService interface {
 	ReplayDeadItem(ctx context.Context, id int64) (IngestResult, error)
 	// DropDeadItem deletes a dead letter, or returns CodeNotFound.
 	DropDeadItem(ctx context.Context, id int64) error
+	ImportService
 }
 
 // IngestRequest is the body of POST /v1/ingest. Lines, Equal and Wrong are either empty or have one entry per item.

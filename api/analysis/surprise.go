@@ -360,4 +360,10 @@ type EntropyService interface {
 	EntropyCases(ctx context.Context, entity string, variants int) (EntropyCases, error)
 	// EntropyDue returns up to MaxDue due times of infrequent recurring steps. An empty entity means all entities.
 	EntropyDue(ctx context.Context, entity string) ([]EntropyDue, error)
+	// Mute creates a mute and returns it with its ID. It returns CodeInvalid if m is invalid.
+	Mute(ctx context.Context, m EntropyMute) (EntropyMute, error)
+	// Unmute ends a mute, or returns CodeNotFound.
+	Unmute(ctx context.Context, id string) error
+	// Mutes lists the mutes that Unmute has not ended, including those whose period has passed.
+	Mutes(ctx context.Context) ([]EntropyMute, error)
 }

@@ -1,7 +1,6 @@
 package analysis
 
 import (
-	"context"
 	"strings"
 	"time"
 
@@ -85,14 +84,4 @@ func (m *EntropyMute) Covers(entity, step string, at time.Time) bool {
 // EntropyMuteList is a list of mutes.
 type EntropyMuteList struct {
 	Mutes []EntropyMute `json:"mutes"`
-}
-
-// MuteService mutes alarms. An [EntropyService] may also implement it.
-type MuteService interface {
-	// Mute creates a mute and returns it with its ID. It returns CodeInvalid if m is invalid.
-	Mute(ctx context.Context, m EntropyMute) (EntropyMute, error)
-	// Unmute ends a mute, or returns CodeNotFound.
-	Unmute(ctx context.Context, id string) error
-	// Mutes lists the mutes that Unmute has not ended, including those whose period has passed.
-	Mutes(ctx context.Context) ([]EntropyMute, error)
 }

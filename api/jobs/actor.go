@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 
@@ -32,18 +31,6 @@ type EndQuery struct {
 type EndPage struct {
 	IDs  []core.JobID `json:"ids"`
 	Next uint64       `json:"next"`
-}
-
-// StateService keeps what an actor needs to continue in its next attempt. A Client and the control
-// plane implement it.
-type StateService interface {
-	// SaveState replaces an actor's saved state. It needs the token of the job's current attempt.
-	SaveState(ctx context.Context, id core.JobID, s ActorState) error
-	// LoadState returns an actor's saved state.
-	LoadState(ctx context.Context, id core.JobID) (ActorState, error)
-	// Ends lists the descendants that have ended. It needs the job's token. It returns CodeNotFound if one of the IDs
-	// is an array or is not a descendant.
-	Ends(ctx context.Context, id core.JobID, q EndQuery) (EndPage, error)
 }
 
 // ActorRecord returns *j.Actor, or the zero record if the job has none.

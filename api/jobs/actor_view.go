@@ -1,21 +1,9 @@
 package jobs
 
 import (
-	"context"
 	"encoding/json"
 	"time"
-
-	"github.com/entropy-fabric/entropy/api/core"
 )
-
-// ActorInspector lets an actor's owner see and repair its mailbox. A Client and the control plane implement it.
-type ActorInspector interface {
-	// InspectActor returns an actor's state and messages, without affecting the actor.
-	InspectActor(ctx context.Context, id core.JobID) (ActorView, error)
-	// SkipMessage rejects a waiting message of a persistent actor, which then starts a new attempt. Repeating the call
-	// changes nothing. The error is CodeConflict if the message is not waiting.
-	SkipMessage(ctx context.Context, id core.JobID, number uint64) error
-}
 
 // ActorView shows an actor's content. Each list has at most 10 entries; Job.Actor counts all timers and rejections.
 type ActorView struct {

@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"cmp"
-	"context"
 	"maps"
 	"slices"
 	"strings"
@@ -11,14 +10,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/patch"
 )
-
-// Editor changes unfinished jobs. A Client and the control plane implement it.
-type Editor interface {
-	// Edit changes a job, or the unfinished members and retries of an array. Attempts that start after it returns use the
-	// new spec. A running attempt gets only the new RunTimeout; see [EditResult]. The error is CodeConflict if the job has
-	// ended, and CodeForbidden unless the caller is its owner or an admin. A refused edit changes nothing.
-	Edit(ctx context.Context, id core.JobID, r EditRequest) (EditResult, error)
-}
 
 // EditRequest describes an edit. Zero fields change nothing.
 type EditRequest struct {

@@ -12,7 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 )
 
-// JobSpec describes a job to run. Only an [Editor] changes it later. Either Command or Handler is set, except that a job
+// JobSpec describes a job to run. Only an edit changes it later. Either Command or Handler is set, except that a job
 // with an Image may omit the command.
 type JobSpec struct {
 	Name    string            `json:"name,omitempty"`    // display name; need not be unique

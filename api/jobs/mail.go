@@ -115,8 +115,8 @@ type SignalRequest struct {
 	Steps bool `json:"steps,omitempty"`
 }
 
-// ActorService gives access to actors' mailboxes and signals running commands. Client and the control plane
-// implement it.
+// ActorService is the part of Service that manages actors, their kinds and their mailboxes, and signals running commands.
+// An empty tenant means the caller's.
 type ActorService interface {
 	// Send stores a message in an actor's mailbox. It returns CodeTooLarge for an oversized body, CodeInvalid if the
 	// job is not an actor, and CodeConflict if the job has ended, the mailbox is full, or the key was used with a
@@ -135,4 +135,31 @@ type ActorService interface {
 	// Signal sends a signal, at most once, to the main process of a running command. It returns CodeConflict if the job
 	// is not running, and CodeInvalid if it is a Go handler.
 	Signal(ctx context.Context, id core.JobID, r SignalRequest) error
+
+	// SaveState replaces an actor's saved state. It needs the token of the job's current attempt.
+	SaveState(ctx context.Context, id core.JobID, s ActorState) error
+	// LoadState returns an actor's saved state.
+	LoadState(ctx context.Context, id core.JobID) (ActorState, error)
+	// Ends lists the descendants that have ended. It needs the job's token. It returns CodeNotFound if one of the IDs
+	// is an array or is not a descendant.
+	Ends(ctx context.Context, id core.JobID, q EndQuery) (EndPage, error)
+	// InspectActor returns an actor's state and messages, without affecting the actor.
+	InspectActor(ctx context.Context, id core.JobID) (ActorView, error)
+	// SkipMessage rejects a waiting message of a persistent actor, which then starts a new attempt. Repeating the call
+	// changes nothing. The error is CodeConflict if the message is not waiting.
+	SkipMessage(ctx context.Context, id core.JobID, number uint64) error
+
+	// DefineKind creates a kind in spec.Tenant, or replaces its spec. Each of its actors uses the spec from its next attempt.
+	DefineKind(ctx context.Context, kind string, spec JobSpec) error
+	// SendNamed stores a message for a named actor, and creates the actor if it does not exist.
+	SendNamed(ctx context.Context, m NamedMessage) (NamedReceipt, error)
+	// NamedActor returns the newest job of a named actor, or CodeNotFound.
+	NamedActor(ctx context.Context, tenant string, name ActorName) (*Job, error)
+	// Kinds lists the kinds of actors.
+	Kinds(ctx context.Context, tenant string) ([]ActorKind, error)
+	// DeleteKind deletes a kind.
+	DeleteKind(ctx context.Context, tenant, kind string) error
+	// CommitTurns stores turns atomically, and then waits for the next messages. An attempt starts with an empty commit.
+	// Repeating a commit changes nothing. It needs the token of the job's current attempt.
+	CommitTurns(ctx context.Context, id core.JobID, c TurnCommit) (TurnBatch, error)
 }

@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"context"
 	"encoding/json"
 
 	"github.com/entropy-fabric/entropy/api/core"
@@ -15,17 +14,6 @@ type ActorName struct {
 
 // String returns the address as KIND/NAME.
 func (n ActorName) String() string { return n.Kind + "/" + n.Name }
-
-// KindService defines kinds of actors and sends messages to them. A Client and the control plane implement it. An empty
-// tenant means the caller's.
-type KindService interface {
-	// DefineKind creates a kind in spec.Tenant, or replaces its spec. Each of its actors uses the spec from its next attempt.
-	DefineKind(ctx context.Context, kind string, spec JobSpec) error
-	// SendNamed stores a message for a named actor, and creates the actor if it does not exist.
-	SendNamed(ctx context.Context, m NamedMessage) (NamedReceipt, error)
-	// NamedActor returns the newest job of a named actor, or CodeNotFound.
-	NamedActor(ctx context.Context, tenant string, name ActorName) (*Job, error)
-}
 
 // NamedMessage is a message from outside to a named actor.
 type NamedMessage struct {

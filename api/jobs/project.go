@@ -3,7 +3,6 @@ package jobs
 import (
 	"context"
 	"encoding/json"
-	"io"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -194,13 +193,6 @@ type ResultWorkerService interface {
 	// JobResults lists the files of the dependencies that have [Dependency.Into] set. It returns CodeInvalid if some no
 	// longer exist, and CodeSuperseded if the worker does not hold the assignment.
 	JobResults(ctx context.Context, assignment Held) (JobResults, error)
-}
-
-// BlobResumer resumes interrupted uploads of large inputs. A Client implements it.
-type BlobResumer interface {
-	// ResumeBlob continues an upload at offset and returns the total number of bytes received. If offset equals size,
-	// it only reports that number. The blob is stored once complete. It returns CodeInvalid on a hash mismatch.
-	ResumeBlob(ctx context.Context, sha256 string, size, offset int64, r io.Reader) (int64, error)
 }
 
 // ParseInputFrom reads "[DIR=]JOB[:end]". Without DIR, Into is ".", and the caller chooses a directory.

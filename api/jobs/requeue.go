@@ -2,21 +2,12 @@ package jobs
 
 import (
 	"cmp"
-	"context"
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/internal/actorlog"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
-
-// Requeuer restarts running jobs. A Client and the control plane implement it.
-type Requeuer interface {
-	// Requeue stops a running job and queues it again under the same ID and number, without counting a failure. It
-	// returns before the job has stopped. The error is CodeConflict if the job is not running, is being canceled or has
-	// Retry.NoRetry, and CodeNotFound if it does not exist or is an array.
-	Requeue(ctx context.Context, id core.JobID, op core.Operation) (*Job, error)
-}
 
 // Requeue stops the running attempt at a user's request, like a preemption: the job is queued
 // again only when its processes are gone or its lease has ended.

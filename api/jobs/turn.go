@@ -1,18 +1,10 @@
 package jobs
 
 import (
-	"context"
 	"encoding/json"
 
 	"github.com/entropy-fabric/entropy/api/core"
 )
-
-// TurnService runs the turns of named actors. A Client and the control plane implement it.
-type TurnService interface {
-	// CommitTurns stores turns atomically, and then waits for the next messages. An attempt starts with an empty commit.
-	// Repeating a commit changes nothing. It needs the token of the job's current attempt.
-	CommitTurns(ctx context.Context, id core.JobID, c TurnCommit) (TurnBatch, error)
-}
 
 // TurnBatch holds an actor's next messages.
 type TurnBatch struct {

@@ -17,7 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-// ScheduleSpec describes a job or action to run on a cron schedule. A [ScheduleUpdater] changes it.
+// ScheduleSpec describes a job or action to run on a cron schedule.
 type ScheduleSpec struct {
 	Name string `json:"name"`           // unique within its tenant; see ValidateID
 	Cron string `json:"cron"`           // five fields such as "0 3 * * 1-5", or a shortcut such as @daily; see ParseCron
@@ -171,6 +171,13 @@ type ScheduleService interface {
 	// FireSchedule runs the schedule's job or action now, even if it is paused, without affecting its regular times.
 	// The job's ID is derived from op.ID. It returns CodeNotFound for an unknown schedule.
 	FireSchedule(ctx context.Context, name string, op core.Operation) (jobs.SubmitResult, error)
+	// UpdateSchedule changes the schedule change.Name, and keeps its history and its jobs.
+	// Zero fields of change are left as they are. Job, Array and Hold are replaced together.
+	// A new cron expression or time zone applies from now on.
+	//
+	// It returns CodeNotFound for an unknown schedule and CodeInvalid for an invalid change. Changing the tenant, or
+	// switching between a job and an action, is invalid.
+	UpdateSchedule(ctx context.Context, change ScheduleSpec, op core.Operation) (ScheduleInfo, error)
 }
 
 // Timetable parses the schedule's cron expression and time zone, or returns CodeInvalid.

@@ -2,7 +2,6 @@ package schedules
 
 import (
 	"cmp"
-	"context"
 	"reflect"
 	"time"
 
@@ -10,17 +9,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/internal/plain"
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
-
-// ScheduleUpdater is implemented by services that can change a schedule.
-type ScheduleUpdater interface {
-	// UpdateSchedule changes the schedule change.Name, and keeps its history and its jobs.
-	// Zero fields of change are left as they are. Job, Array and Hold are replaced together.
-	// A new cron expression or time zone applies from now on.
-	//
-	// It returns CodeNotFound for an unknown schedule and CodeInvalid for an invalid change. Changing the tenant, or
-	// switching between a job and an action, is invalid.
-	UpdateSchedule(ctx context.Context, change ScheduleSpec, op core.Operation) (ScheduleInfo, error)
-}
 
 // ScheduleAuthor is the user who defined a schedule's job or action, and who can therefore
 // read its environment variables.
@@ -43,7 +31,7 @@ func (s *ScheduleSpec) HasWork() bool {
 	return len(s.Action) > 0 || s.Array != nil || s.Hold || !reflect.ValueOf(s.Job).IsZero()
 }
 
-// Update returns the events that apply change, as [ScheduleUpdater] describes.
+// Update returns the events that apply change, as [ScheduleService.UpdateSchedule] describes.
 // It returns no events if nothing changes.
 func (s *Schedule) Update(change ScheduleSpec, principal string, op core.Operation, now time.Time) ([]core.Event, error) {
 	spec := s.ScheduleSpec

@@ -6,7 +6,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 )
 
-// DiskService is implemented by services that let tenants see and free their disk space.
+// DiskService lets tenants see and free their disk space.
 type DiskService interface {
 	// DiskUsage measures what a tenant stores on the control plane. An empty tenant means the
 	// caller's own, or the default tenant.
@@ -17,6 +17,8 @@ type DiskService interface {
 	DeleteFiles(ctx context.Context, id core.JobID) (DeletedFiles, error)
 	// DeleteUploads deletes the files that a tenant uploaded and no job or schedule uses.
 	DeleteUploads(ctx context.Context, tenant string) (DeletedFiles, error)
+	// DiscardFiles is like DeleteFiles, but also discards the files that workers have not delivered.
+	DiscardFiles(ctx context.Context, id core.JobID) (DeletedFiles, error)
 }
 
 // DiskUsage is the disk space that a tenant uses, in bytes. Identical inputs and artifacts count once.

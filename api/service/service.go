@@ -32,6 +32,8 @@ type Service interface {
 	// error and creates nothing. Jobs may depend on others in the same call. The error is CodeInvalid for a dependency
 	// cycle, CodeNotFound for an unknown dependency, and CodeTooLarge if MaxLargeArray or MaxGroup is exceeded.
 	Submit(ctx context.Context, subs []jobs.Submission) ([]jobs.SubmitResult, error)
+	// CheckSubmit is a dry run of Submit: it creates nothing, and fails if any job would be refused. Inputs need not be uploaded.
+	CheckSubmit(ctx context.Context, subs []jobs.Submission) ([]jobs.SubmitResult, error)
 	// Job returns a job, or CodeNotFound.
 	Job(ctx context.Context, id core.JobID) (*jobs.Job, error)
 	// Jobs lists jobs, newest first, in the form of [jobs.Job.Summary].
@@ -50,6 +52,14 @@ type Service interface {
 	Release(ctx context.Context, id core.JobID, op core.Operation) (*jobs.Job, error)
 	// Prioritize changes a job's priority. It returns CodeInvalid, CodeNotFound, or CodeConflict if the job has ended.
 	Prioritize(ctx context.Context, id core.JobID, priority int, op core.Operation) (*jobs.Job, error)
+	// Requeue stops a running job and queues it again under the same ID and number, without counting a failure. It
+	// returns before the job has stopped. The error is CodeConflict if the job is not running, is being canceled or has
+	// Retry.NoRetry, and CodeNotFound if it does not exist or is an array.
+	Requeue(ctx context.Context, id core.JobID, op core.Operation) (*jobs.Job, error)
+	// Edit changes a job, or the unfinished members and retries of an array. Attempts that start after it returns use the
+	// new spec. A running attempt gets only the new RunTimeout; see [jobs.EditResult]. The error is CodeConflict if the job has
+	// ended, and CodeForbidden unless the caller is its owner or an admin. A refused edit changes nothing.
+	Edit(ctx context.Context, id core.JobID, r jobs.EditRequest) (jobs.EditResult, error)
 	// Bulk applies one verb to the selected jobs, one page per call. Repeat the call with Next as the filter's cursor
 	// until Next is empty. Each job has its own result. An invalid [jobs.BulkRequest] returns CodeInvalid.
 	Bulk(ctx context.Context, r jobs.BulkRequest) (jobs.BulkReply, error)
@@ -69,9 +79,16 @@ type Service interface {
 	// ArchiveArtifacts returns the selected artifacts, in order, as a tar archive that the caller must close. It returns
 	// CodeNotFound for an unknown job or artifact name.
 	ArchiveArtifacts(ctx context.Context, q jobs.ArtifactQuery) (io.ReadCloser, error)
+	// ArchiveCheckpoint returns a checkpoint, identified by the SHA-256 of its manifest, as a tar archive that the
+	// caller must close. It returns CodeNotFound if there is no such checkpoint. Reading fails if the checkpoint is
+	// damaged, or if newer ones replace it meanwhile.
+	ArchiveCheckpoint(ctx context.Context, id core.JobID, manifest string) (io.ReadCloser, error)
 	// PutBlob stores a content-addressed input and returns once it is durable. It is idempotent. It returns CodeInvalid
 	// on a hash mismatch.
 	PutBlob(ctx context.Context, sha256 string, size int64, r io.Reader) error
+	// ResumeBlob continues an upload at offset and returns the total number of bytes received. If offset equals size,
+	// it only reports that number. The blob is stored once complete. It returns CodeInvalid on a hash mismatch.
+	ResumeBlob(ctx context.Context, sha256 string, size, offset int64, r io.Reader) (int64, error)
 	// HasBlobs returns the hashes that are not stored.
 	HasBlobs(ctx context.Context, sha256 []string) (missing []string, err error)
 	// Workers lists every known worker by name.
@@ -85,6 +102,7 @@ type Service interface {
 	SetPolicy(ctx context.Context, p Policy, op core.Operation) (Policy, error)
 	// Explain reports why a job is in its current state and how to unblock it, or returns CodeNotFound.
 	Explain(ctx context.Context, id core.JobID) (jobs.Explanation, error)
+	jobs.ActorService
 	schedules.ScheduleService
 	actions.ActionService
 	// Status returns a summary of the control plane's state.

@@ -227,8 +227,8 @@ func (s *Server) replayDeadLetter(w *response, r *http.Request) error {
 		return err
 	}
 	replay := s.conf.Service.ReplayDeadLetter
-	if forcer, ok := s.conf.Service.(actions.ReplayForcer); ok && strings.HasSuffix(r.URL.Path, "/force-replay") {
-		replay = forcer.ForceReplay
+	if strings.HasSuffix(r.URL.Path, "/force-replay") {
+		replay = s.conf.Service.ForceReplay
 	}
 	result, err := replay(r.Context(), id, op)
 	if err != nil {

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func (s *Server) holdJob(w *response, r *http.Request) error {
@@ -19,11 +18,7 @@ func (s *Server) releaseJob(w *response, r *http.Request) error {
 }
 
 func (s *Server) requeueJob(w *response, r *http.Request) error {
-	service, ok := s.conf.Service.(jobs.Requeuer)
-	if !ok {
-		return entropy.Errorf(entropy.CodeNotFound, "this server cannot requeue jobs")
-	}
-	return s.changeJob(w, r, service.Requeue)
+	return s.changeJob(w, r, s.conf.Service.Requeue)
 }
 
 // priorityBody is an [service.PriorityRequest] whose priority may be missing.

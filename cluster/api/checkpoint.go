@@ -90,11 +90,7 @@ func (s *Server) archiveCheckpoint(w *response, r *http.Request) error {
 	if err := cmp.Or(err, noQuery(r), checkHash(r.PathValue("sha256"))); err != nil {
 		return err
 	}
-	archiver, ok := s.conf.Service.(jobs.CheckpointArchiver)
-	if !ok {
-		return entropy.Errorf(entropy.CodeNotFound, "this service does not offer checkpoints for download")
-	}
-	archive, err := archiver.ArchiveCheckpoint(r.Context(), id, r.PathValue("sha256"))
+	archive, err := s.conf.Service.ArchiveCheckpoint(r.Context(), id, r.PathValue("sha256"))
 	if err != nil {
 		return err
 	}

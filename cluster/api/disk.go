@@ -2,11 +2,9 @@ package api
 
 import (
 	"cmp"
-	"context"
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/api/service"
 )
 
 func (s *Server) needDisk() error {
@@ -40,11 +38,6 @@ func (s *Server) deleteUploads(w *response, r *http.Request) error {
 	return w.result(s.conf.Disk.DeleteUploads(r.Context(), tenant))
 }
 
-// discarder is an [service.DiskService] that can also discard the files that workers have not delivered.
-type discarder interface {
-	DiscardFiles(ctx context.Context, id entropy.JobID) (service.DeletedFiles, error)
-}
-
 func (s *Server) deleteFiles(w *response, r *http.Request) error {
 	id, err := jobID(r)
 	q := newQuery(r)
@@ -52,8 +45,8 @@ func (s *Server) deleteFiles(w *response, r *http.Request) error {
 	if err := cmp.Or(err, q.err(), s.needDisk()); err != nil {
 		return err
 	}
-	if disk, ok := s.conf.Disk.(discarder); ok && discard {
-		return w.result(disk.DiscardFiles(r.Context(), id))
+	if discard {
+		return w.result(s.conf.Disk.DiscardFiles(r.Context(), id))
 	}
 	return w.result(s.conf.Disk.DeleteFiles(r.Context(), id))
 }

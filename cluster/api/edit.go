@@ -5,14 +5,9 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 func (s *Server) editJob(w *response, r *http.Request) error {
-	service, ok := s.conf.Service.(jobs.Editor)
-	if !ok {
-		return entropy.Errorf(entropy.CodeNotFound, "this server cannot edit jobs")
-	}
 	id, err := jobID(r)
 	var body entropy.EditRequest
 	if err := cmp.Or(err, noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
@@ -21,7 +16,7 @@ func (s *Server) editJob(w *response, r *http.Request) error {
 	if err := checkOperation(body.Operation); err != nil {
 		return err
 	}
-	result, err := service.Edit(r.Context(), id, body)
+	result, err := s.conf.Service.Edit(r.Context(), id, body)
 	if err != nil {
 		return err
 	}

@@ -64,16 +64,8 @@ func (s *Server) adoptSeries(w *response, r *http.Request) error {
 	return nil
 }
 
-// muting returns the service that mutes alarms, or an error if there is none.
-func (s *Server) muting() (analysis.MuteService, error) {
-	if m, ok := s.conf.Entropy.(analysis.MuteService); ok {
-		return m, nil
-	}
-	return nil, errNoAnalyzer
-}
-
 func (s *Server) listMutes(w *response, r *http.Request) error {
-	m, err := s.muting()
+	m, err := s.analyzer()
 	if err := cmp.Or(noQuery(r), err); err != nil {
 		return err
 	}
@@ -86,7 +78,7 @@ func (s *Server) listMutes(w *response, r *http.Request) error {
 
 func (s *Server) mute(w *response, r *http.Request) error {
 	var want analysis.EntropyMute
-	m, err := s.muting()
+	m, err := s.analyzer()
 	if err := cmp.Or(noQuery(r), err, readJSON(w, r, smallBody, &want)); err != nil {
 		return err
 	}
@@ -98,7 +90,7 @@ func (s *Server) mute(w *response, r *http.Request) error {
 }
 
 func (s *Server) unmute(w *response, r *http.Request) error {
-	m, err := s.muting()
+	m, err := s.analyzer()
 	if err := cmp.Or(noQuery(r), err); err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ func keyedBody(op operation) string {
 
 func keyWorld(t *testing.T) *world {
 	m := entropytest.NewMemory()
-	return newWorld(t, m, m, func(c *api.Config) { c.Actors = m })
+	return newWorld(t, m, m)
 }
 
 func (w *world) keyed(path, key, body string) request {

@@ -23,15 +23,8 @@ func (s *Server) importRoutes() []route {
 // maxImportSpec bounds the description of an import, in bytes.
 const maxImportSpec = 64 << 10
 
-func (s *Server) imports() (analysis.ImportService, error) {
-	if service, ok := s.conf.Ingest.(analysis.ImportService); ok {
-		return service, nil
-	}
-	return nil, errNoIngest
-}
-
 func (s *Server) listImports(w *response, r *http.Request) error {
-	service, err := s.imports()
+	service, err := s.ingest()
 	q := newQuery(r)
 	before := q.number("before", 0, 1<<62)
 	if err := cmp.Or(err, q.err()); err != nil {
@@ -44,7 +37,7 @@ func (s *Server) listImports(w *response, r *http.Request) error {
 
 func (s *Server) beginImport(w *response, r *http.Request) error {
 	var spec analysis.ImportSpec
-	service, err := s.imports()
+	service, err := s.ingest()
 	if err := cmp.Or(noQuery(r), err, readJSON(w, r, maxImportSpec, &spec)); err != nil {
 		return err
 	}
@@ -53,7 +46,7 @@ func (s *Server) beginImport(w *response, r *http.Request) error {
 
 func (s *Server) changeImport(change func(analysis.ImportService, context.Context, int64) (analysis.ImportChange, error)) func(*response, *http.Request) error {
 	return func(w *response, r *http.Request) error {
-		service, err := s.imports()
+		service, err := s.ingest()
 		if err := cmp.Or(noQuery(r), err); err != nil {
 			return err
 		}

@@ -28,20 +28,13 @@ type submitBody struct {
 	Jobs           []entropy.Submission `json:"jobs"`
 }
 
-// submitChecker is implemented by services that support dry runs.
-type submitChecker interface {
-	CheckSubmit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error)
-}
-
-var _ submitChecker = (*entropy.Client)(nil)
-
 // submit accepts one job or a batch. For one job it responds with 201 if the job is new, 200 if it already exists
 // with the same spec, or the job's error. For a batch it responds with 200 and one result per job.
 func (s *Server) submit(w *response, r *http.Request) error {
 	var body submitBody
 	q, submit := newQuery(r), s.conf.Service.Submit
-	if checker, ok := s.conf.Service.(submitChecker); ok && q.flag("dry_run") { // without a checker, dry_run is an unknown parameter
-		submit = checker.CheckSubmit
+	if q.flag("dry_run") {
+		submit = s.conf.Service.CheckSubmit
 	}
 	if err := cmp.Or(q.err(), readJSON(w, r, largeBody, &body)); err != nil {
 		return err

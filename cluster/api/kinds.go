@@ -12,41 +12,23 @@ import (
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
-// kindStore is an optional extension of Config.Actors. It confines callers to their tenants.
-type kindStore interface {
-	DefineKind(ctx context.Context, kind string, spec entropy.JobSpec) error
-	DeleteKind(ctx context.Context, tenant, kind string) error
-	Kinds(ctx context.Context, tenant string) ([]jobs.ActorKind, error)
-	NamedActor(ctx context.Context, tenant string, name jobs.ActorName) (*entropy.Job, error)
-}
-
 // kindRoutes manage the kinds of named actors.
 func (s *Server) kindRoutes() []route {
 	return []route{
-		{"GET", "/v1/kinds", person, 0, quick, s.withKindStore(listKinds)},
-		{"PUT", "/v1/kinds/{name}", user, byHandler, waiting, s.withKindStore(defineKind)},
-		{"DELETE", "/v1/kinds/{name}", user, byHandler, quick, s.withKindStore(deleteKind)},
-		{"GET", "/v1/actors", person, unnamed, quick, s.withKindStore(s.getNamedActor)},
+		{"GET", "/v1/kinds", person, 0, quick, s.listKinds},
+		{"PUT", "/v1/kinds/{name}", user, byHandler, waiting, s.defineKind},
+		{"DELETE", "/v1/kinds/{name}", user, byHandler, quick, s.deleteKind},
+		{"GET", "/v1/actors", person, unnamed, quick, s.getNamedActor},
 	}
 }
 
-func (s *Server) withKindStore(handle func(kindStore, *response, *http.Request) error) func(*response, *http.Request) error {
-	return func(w *response, r *http.Request) error {
-		store, ok := s.conf.Actors.(kindStore)
-		if !ok {
-			return errNoNamedActors()
-		}
-		return handle(store, w, r)
-	}
-}
-
-func listKinds(store kindStore, w *response, r *http.Request) error {
+func (s *Server) listKinds(w *response, r *http.Request) error {
 	q, who := newQuery(r), core.PrincipalFrom(r.Context())
 	tenant := q.text("tenant")
 	if err := q.err(); err != nil {
 		return err
 	}
-	list, err := store.Kinds(r.Context(), tenant)
+	list, err := s.conf.Service.Kinds(r.Context(), tenant)
 	for i := range list {
 		if k := &list[i]; !redact.SeesAll(who) && !rights.Is(who, k.Owner, k.OwnedSince) {
 			k.Spec.Env = hide(k.Spec.Env)
@@ -55,30 +37,30 @@ func listKinds(store kindStore, w *response, r *http.Request) error {
 	return w.result(map[string]any{"kinds": list}, err)
 }
 
-func defineKind(store kindStore, w *response, r *http.Request) error {
+func (s *Server) defineKind(w *response, r *http.Request) error {
 	var spec entropy.JobSpec
 	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &spec)); err != nil {
 		return err
 	}
-	return noContent(w, store.DefineKind(r.Context(), r.PathValue("name"), spec))
+	return noContent(w, s.conf.Service.DefineKind(r.Context(), r.PathValue("name"), spec))
 }
 
-func deleteKind(store kindStore, w *response, r *http.Request) error {
+func (s *Server) deleteKind(w *response, r *http.Request) error {
 	q := newQuery(r)
 	tenant := q.text("tenant")
 	if err := q.err(); err != nil {
 		return err
 	}
-	return noContent(w, store.DeleteKind(r.Context(), tenant, r.PathValue("name")))
+	return noContent(w, s.conf.Service.DeleteKind(r.Context(), tenant, r.PathValue("name")))
 }
 
-func (s *Server) getNamedActor(store kindStore, w *response, r *http.Request) error {
+func (s *Server) getNamedActor(w *response, r *http.Request) error {
 	q, ctx := newQuery(r), r.Context()
 	tenant, name := q.text("tenant"), jobs.ActorName{Kind: q.text("kind"), Name: q.text("name")}
 	if err := q.err(); err != nil {
 		return err
 	}
-	j, err := visibleActor(ctx, store, tenant, name)
+	j, err := s.visibleActor(ctx, tenant, name)
 	if err != nil {
 		return err
 	}
@@ -86,9 +68,9 @@ func (s *Server) getNamedActor(store kindStore, w *response, r *http.Request) er
 }
 
 // visibleActor returns the newest job of a named actor. A job's token finds only that job's own actor.
-func visibleActor(ctx context.Context, store kindStore, tenant string, name jobs.ActorName) (*entropy.Job, error) {
+func (s *Server) visibleActor(ctx context.Context, tenant string, name jobs.ActorName) (*entropy.Job, error) {
 	if caller := callingJob(ctx); caller != nil && (caller.Spec.Named == nil || *caller.Spec.Named != name) {
 		return nil, entropy.Errorf(entropy.CodeNotFound, "actor %.330q is not job %s, whose token makes this request", name, caller.ID)
 	}
-	return store.NamedActor(ctx, tenant, name)
+	return s.conf.Service.NamedActor(ctx, tenant, name)
 }

@@ -12,15 +12,12 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-// withActors wraps a handler that needs Config.Actors, and passes it the job ID from the request path.
-func (s *Server) withActors(handle func(*response, *http.Request, entropy.JobID) error) func(*response, *http.Request) error {
+// withJobID passes a handler the job ID from the request path.
+func withJobID(handle func(*response, *http.Request, entropy.JobID) error) func(*response, *http.Request) error {
 	return func(w *response, r *http.Request) error {
 		id, err := jobID(r)
 		if err != nil {
 			return err
-		}
-		if s.conf.Actors == nil {
-			return entropy.Errorf(entropy.CodeNotFound, "this server does not support messages or signals")
 		}
 		return handle(w, r, id)
 	}
@@ -46,7 +43,7 @@ func (s *Server) sendMail(w *response, r *http.Request, id entropy.JobID) error 
 	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}
-	return w.result(s.conf.Actors.Send(r.Context(), id, body))
+	return w.result(s.conf.Service.Send(r.Context(), id, body))
 }
 
 func (s *Server) receiveMail(w *response, r *http.Request, id entropy.JobID) error {
@@ -70,7 +67,7 @@ func (s *Server) receiveMail(w *response, r *http.Request, id entropy.JobID) err
 	if err := q.err(); err != nil {
 		return err
 	}
-	return w.result(s.conf.Actors.Receive(r.Context(), m))
+	return w.result(s.conf.Service.Receive(r.Context(), m))
 }
 
 func (s *Server) finishMail(w *response, r *http.Request, id entropy.JobID) error {
@@ -78,7 +75,7 @@ func (s *Server) finishMail(w *response, r *http.Request, id entropy.JobID) erro
 	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
 		return err
 	}
-	return noContent(w, s.conf.Actors.DoneWithMail(r.Context(), id, body))
+	return noContent(w, s.conf.Service.DoneWithMail(r.Context(), id, body))
 }
 
 func (s *Server) replyToMail(w *response, r *http.Request, id entropy.JobID) error {
@@ -87,7 +84,7 @@ func (s *Server) replyToMail(w *response, r *http.Request, id entropy.JobID) err
 	if err := cmp.Or(err, noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}
-	return noContent(w, s.conf.Actors.Reply(r.Context(), id, number, body))
+	return noContent(w, s.conf.Service.Reply(r.Context(), id, number, body))
 }
 
 func (s *Server) awaitReply(w *response, r *http.Request, id entropy.JobID) error {
@@ -97,7 +94,7 @@ func (s *Server) awaitReply(w *response, r *http.Request, id entropy.JobID) erro
 	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
-	return w.result(s.conf.Actors.AwaitReply(r.Context(), id, number, wait))
+	return w.result(s.conf.Service.AwaitReply(r.Context(), id, number, wait))
 }
 
 func (s *Server) signalJob(w *response, r *http.Request, id entropy.JobID) error {
@@ -105,28 +102,24 @@ func (s *Server) signalJob(w *response, r *http.Request, id entropy.JobID) error
 	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
 		return err
 	}
-	return noContent(w, s.conf.Actors.Signal(r.Context(), id, body))
+	return noContent(w, s.conf.Service.Signal(r.Context(), id, body))
 }
 
-// withStates is like withActors, but also requires Config.Actors to implement [jobs.StateService].
-func (s *Server) withStates(handle func(jobs.StateService, *response, *http.Request, entropy.JobID) error) func(*response, *http.Request) error {
-	return s.withActors(func(w *response, r *http.Request, id entropy.JobID) error {
-		states, ok := s.conf.Actors.(jobs.StateService)
-		if !ok {
-			return entropy.Errorf(entropy.CodeNotFound, "this server does not support saved state")
-		}
+// withStates is like withJobID, for a handler that takes no query.
+func (s *Server) withStates(handle func(jobs.ActorService, *response, *http.Request, entropy.JobID) error) func(*response, *http.Request) error {
+	return withJobID(func(w *response, r *http.Request, id entropy.JobID) error {
 		if err := noQuery(r); err != nil {
 			return err
 		}
-		return handle(states, w, r, id)
+		return handle(s.conf.Service, w, r, id)
 	})
 }
 
-func loadState(s jobs.StateService, w *response, r *http.Request, id entropy.JobID) error {
+func loadState(s jobs.ActorService, w *response, r *http.Request, id entropy.JobID) error {
 	return w.result(s.LoadState(r.Context(), id))
 }
 
-func saveState(s jobs.StateService, w *response, r *http.Request, id entropy.JobID) error {
+func saveState(s jobs.ActorService, w *response, r *http.Request, id entropy.JobID) error {
 	var body jobs.ActorState
 	if err := readJSON(w, r, batchBody, &body); err != nil {
 		return err
@@ -134,7 +127,7 @@ func saveState(s jobs.StateService, w *response, r *http.Request, id entropy.Job
 	return noContent(w, s.SaveState(r.Context(), id, body))
 }
 
-func listEnds(s jobs.StateService, w *response, r *http.Request, id entropy.JobID) error {
+func listEnds(s jobs.ActorService, w *response, r *http.Request, id entropy.JobID) error {
 	var body jobs.EndQuery
 	if err := readJSON(w, r, batchBody, &body); err != nil {
 		return err

@@ -18,8 +18,12 @@ type Pair interface {
 	Barrier(ctx context.Context) error
 	// Blocked returns an error while requests must be rejected, and nil otherwise.
 	Blocked() error
-	// Invite accepts a new standby into the pair.
-	Invite(core.StandbyJoin) (core.StandbyInvitation, error)
+	// MayInvite returns an error unless an admin with this [auth.TokenSpec.Proof] may create a standby token.
+	MayInvite(proof string) error
+	// Admit accepts a new standby into the pair, if the caller in ctx, who calls from host, may add one.
+	Admit(ctx context.Context, q core.StandbyJoin, host string) (core.StandbyInvitation, error)
+	// Addresses returns the addresses of both control planes.
+	Addresses() []string
 	// WitnessOrder returns the instructions for the pair's witness, the worker that decides which control plane
 	// continues if the two lose contact. It returns nil for any other worker.
 	WitnessOrder(worker string) *core.WitnessOrder
@@ -27,10 +31,10 @@ type Pair interface {
 
 // addressesOf returns the pair's addresses as the value of [service.HeaderPlanes], or "" if there is no pair.
 func addressesOf(p Pair) string {
-	if pair, ok := p.(interface{ Addresses() []string }); ok { // adding this method to the exported Pair would break implementations
-		return strings.Join(pair.Addresses(), " ")
+	if p == nil {
+		return ""
 	}
-	return ""
+	return strings.Join(p.Addresses(), " ")
 }
 
 // barrierTimeout is how long a response waits for the standby. If the standby is down, this leaves time for the witness
@@ -68,14 +72,6 @@ func (w *response) refuseIfBlocked() error {
 	return err
 }
 
-// standbyGate is implemented by a [Pair] that decides who may add a standby.
-type standbyGate interface {
-	// MayInvite returns an error unless an admin with this [auth.TokenSpec.Proof] may create a standby token.
-	MayInvite(proof string) error
-	// Admit is like [Pair.Invite], but first checks the caller in ctx, who calls from host.
-	Admit(ctx context.Context, q core.StandbyJoin, host string) (core.StandbyInvitation, error)
-}
-
 var errNoPair = entropy.Errorf(entropy.CodeNotFound, "this control plane does not allow a synchronous standby").
 	WithHint("run it as entropy control, and without --insecure")
 
@@ -84,10 +80,10 @@ func (s *Server) checkStandbyToken(spec *auth.TokenSpec) error {
 	if spec.Role != core.RoleStandby {
 		return nil
 	}
-	if gate, ok := s.conf.Pair.(standbyGate); ok {
-		return gate.MayInvite(spec.Proof)
+	if s.conf.Pair == nil {
+		return errNoPair
 	}
-	return errNoPair
+	return s.conf.Pair.MayInvite(spec.Proof)
 }
 
 func (s *Server) joinPair(w *response, r *http.Request) error {
@@ -98,13 +94,7 @@ func (s *Server) joinPair(w *response, r *http.Request) error {
 	if s.conf.Pair == nil {
 		return errNoPair
 	}
-	if gate, ok := s.conf.Pair.(standbyGate); ok {
-		return w.result(gate.Admit(r.Context(), body, remote(r)))
-	}
-	if core.PrincipalFrom(r.Context()).Role == core.RoleStandby { // only a gate can spend the token
-		return errNoPair
-	}
-	return w.result(s.conf.Pair.Invite(body))
+	return w.result(s.conf.Pair.Admit(r.Context(), body, remote(r)))
 }
 
 func (s *Server) reportStandby(w *response, r *http.Request) error {

@@ -53,11 +53,7 @@ func (v callerView) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobP
 
 // NamedActor is like GET /v1/actors, but does not redact the job.
 func (v callerView) NamedActor(ctx context.Context, tenant string, name jobs.ActorName) (*entropy.Job, error) {
-	store, ok := v.s.conf.Actors.(kindStore)
-	if !ok {
-		return nil, errNoNamedActors()
-	}
-	return visibleActor(ctx, store, tenant, name)
+	return v.s.visibleActor(ctx, tenant, name)
 }
 
 // Session returns the caller's role and name.

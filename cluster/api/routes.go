@@ -200,18 +200,18 @@ func (s *Server) serviceRoutes() []route {
 // mailRoutes serve the mailboxes of actors. Only a job's own token may reply to its messages or mark them done.
 func (s *Server) mailRoutes() []route {
 	return []route{
-		{"POST", "/v1/jobs/{id}/messages", user, ownJob | itself | relatives, quick, s.withActors(s.sendMail)},
-		{"GET", "/v1/jobs/{id}/messages", user, ownJob | itself, waiting, s.withActors(s.receiveMail)},
-		{"POST", "/v1/jobs/{id}/messages/done", 0, ownJob | itself, quick, s.withActors(s.finishMail)},
-		{"POST", "/v1/jobs/{id}/messages/{number}/reply", 0, ownJob | itself, quick, s.withActors(s.replyToMail)},
-		{"GET", "/v1/jobs/{id}/messages/{number}/reply", user, ownJob | itself | relatives, waiting, s.withActors(s.awaitReply)},
-		{"POST", "/v1/jobs/{id}/messages/{number}/skip", user, ownJob, quick, s.withActors(s.skipMessage)},
-		{"GET", "/v1/jobs/{id}/actor", user, ownJob | itself, quick, s.withActors(s.inspectActor)},
+		{"POST", "/v1/jobs/{id}/messages", user, ownJob | itself | relatives, quick, withJobID(s.sendMail)},
+		{"GET", "/v1/jobs/{id}/messages", user, ownJob | itself, waiting, withJobID(s.receiveMail)},
+		{"POST", "/v1/jobs/{id}/messages/done", 0, ownJob | itself, quick, withJobID(s.finishMail)},
+		{"POST", "/v1/jobs/{id}/messages/{number}/reply", 0, ownJob | itself, quick, withJobID(s.replyToMail)},
+		{"GET", "/v1/jobs/{id}/messages/{number}/reply", user, ownJob | itself | relatives, waiting, withJobID(s.awaitReply)},
+		{"POST", "/v1/jobs/{id}/messages/{number}/skip", user, ownJob, quick, withJobID(s.skipMessage)},
+		{"GET", "/v1/jobs/{id}/actor", user, ownJob | itself, quick, withJobID(s.inspectActor)},
 		{"GET", "/v1/jobs/{id}/state", user, ownJob | itself | descendants, quick, s.withStates(loadState)},
 		{"POST", "/v1/jobs/{id}/state", 0, ownJob | itself, quick, s.withStates(saveState)},
 		{"POST", "/v1/jobs/{id}/ends", 0, ownJob | itself, waiting, s.withStates(listEnds)},
-		{"POST", "/v1/jobs/{id}/signal", user, ownJob | descendants, quick, s.withActors(s.signalJob)},
-		{"POST", "/v1/jobs/{id}/turns", 0, ownJob | itself, waiting, s.withActors(s.commitTurns)},
+		{"POST", "/v1/jobs/{id}/signal", user, ownJob | descendants, quick, withJobID(s.signalJob)},
+		{"POST", "/v1/jobs/{id}/turns", 0, ownJob | itself, waiting, withJobID(s.commitTurns)},
 		{"POST", "/v1/actors/messages", user, unnamed, waiting, s.sendNamed},
 	}
 }

@@ -51,11 +51,7 @@ func (s *Server) updateSchedule(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	updater, ok := s.conf.Service.(schedules.ScheduleUpdater)
-	if !ok {
-		return entropy.Errorf(entropy.CodeNotFound, "this service cannot update schedules")
-	}
-	info, err := updater.UpdateSchedule(r.Context(), change, body.Operation)
+	info, err := s.conf.Service.UpdateSchedule(r.Context(), change, body.Operation)
 	if err != nil {
 		return err
 	}

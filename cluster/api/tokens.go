@@ -33,10 +33,6 @@ type Tokens interface {
 	// Join enrolls a worker. It counts the use of the token and records the worker's key in one transaction.
 	// Repeating it with the same key returns the same result; a different key fails with CodeConflict.
 	Join(ctx context.Context, who Joining) (auth.Joined, error)
-}
-
-// WorkerRemover is implemented by [Tokens] that can free a worker's name.
-type WorkerRemover interface {
 	// RemoveWorker revokes a worker's key, and lets a new key join under its name.
 	RemoveWorker(ctx context.Context, id entropy.WorkerID) (auth.RevokedWorker, error)
 }
@@ -141,11 +137,10 @@ func (s *Server) removeWorker(w *response, r *http.Request) error {
 	if err := cmp.Or(noQuery(r), core.ValidateID("worker name", name)); err != nil {
 		return err
 	}
-	remover, ok := s.conf.Tokens.(WorkerRemover)
-	if !ok {
+	if s.conf.Tokens == nil {
 		return errNoTokens
 	}
-	return w.result(remover.RemoveWorker(r.Context(), entropy.WorkerID(name)))
+	return w.result(s.conf.Tokens.RemoveWorker(r.Context(), entropy.WorkerID(name)))
 }
 
 // join enrolls a worker and responds with the cluster details that the worker stores permanently.

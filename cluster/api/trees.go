@@ -11,15 +11,14 @@ import (
 	"github.com/entropy-fabric/entropy/api/service"
 )
 
-// Transfers resumes uploads, and lists the results of other jobs that a job takes as inputs.
+// Transfers lists the results of other jobs that a job takes as inputs.
 type Transfers interface {
-	jobs.BlobResumer
 	jobs.ResultWorkerService
 }
 
 func (s *Server) needTransfers() error {
 	if s.conf.Transfers == nil {
-		return entropy.Errorf(entropy.CodeNotFound, "this server does not support resumable uploads or results as inputs")
+		return entropy.Errorf(entropy.CodeNotFound, "this server does not support results as inputs")
 	}
 	return nil
 }
@@ -33,7 +32,7 @@ func (s *Server) resumeBlob(w *response, r *http.Request) error {
 	if size > s.conf.MaxFile {
 		return tooLarge(s.conf.MaxFile)
 	}
-	if err := cmp.Or(q.err(), checkHash(sum), s.needTransfers()); err != nil {
+	if err := cmp.Or(q.err(), checkHash(sum)); err != nil {
 		return err
 	}
 	body, err := s.upload(w, r, size-offset)
@@ -42,7 +41,7 @@ func (s *Server) resumeBlob(w *response, r *http.Request) error {
 	}
 	var arrived int64
 	if err := body.keepAlive(func() (err error) {
-		arrived, err = s.conf.Transfers.ResumeBlob(r.Context(), sum, size, offset, body)
+		arrived, err = s.conf.Service.ResumeBlob(r.Context(), sum, size, offset, body)
 		return err
 	}); err != nil {
 		return err

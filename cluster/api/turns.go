@@ -9,30 +9,18 @@ import (
 )
 
 func (s *Server) commitTurns(w *response, r *http.Request, id entropy.JobID) error {
-	service, ok := s.conf.Actors.(jobs.TurnService)
-	if !ok {
-		return errNoNamedActors()
-	}
 	var body jobs.TurnCommit
 	if err := cmp.Or(noQuery(r), readJSON(w, r, largeBody, &body)); err != nil {
 		return err
 	}
-	return w.result(service.CommitTurns(r.Context(), id, body))
+	return w.result(s.conf.Service.CommitTurns(r.Context(), id, body))
 }
 
 // sendNamed leaves it to the service to check the caller's tenant and rights.
 func (s *Server) sendNamed(w *response, r *http.Request) error {
-	service, ok := s.conf.Actors.(jobs.KindService)
-	if !ok {
-		return errNoNamedActors()
-	}
 	var body jobs.NamedMessage
 	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}
-	return w.result(service.SendNamed(r.Context(), body))
-}
-
-func errNoNamedActors() error {
-	return entropy.Errorf(entropy.CodeNotFound, "this server does not support named actors")
+	return w.result(s.conf.Service.SendNamed(r.Context(), body))
 }

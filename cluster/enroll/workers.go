@@ -44,7 +44,7 @@ func (ts *Tokens) RevokeWorker(ctx context.Context, id entropy.WorkerID) (auth.R
 	return ts.endWorker(ctx, id, false)
 }
 
-// RemoveWorker implements [api.WorkerRemover].
+// RemoveWorker implements [api.Tokens].
 func (ts *Tokens) RemoveWorker(ctx context.Context, id entropy.WorkerID) (auth.RevokedWorker, error) {
 	return ts.endWorker(ctx, id, true)
 }

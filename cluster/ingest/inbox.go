@@ -37,8 +37,6 @@ type Inbox struct {
 	now    func() time.Time
 }
 
-var _ entropy.IngestService = (*Inbox)(nil)
-
 // NewInbox returns an inbox that writes to ledger. now supplies the arrival times.
 func NewInbox(rules *Normalizer, ledger Ledger, now func() time.Time) *Inbox {
 	return &Inbox{rules: rules, ledger: ledger, now: now}

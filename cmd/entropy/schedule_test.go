@@ -20,9 +20,8 @@ func scheduleBench(t *testing.T) (*bench, *entropytest.Memory) {
 	b.service.alsoPut = m
 	b.service.Client = struct {
 		entropy.Service
-		schedules.ScheduleUpdater
 		rest
-	}{Service: m, ScheduleUpdater: m}
+	}{Service: m}
 	return b, m
 }
 

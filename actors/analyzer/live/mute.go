@@ -13,8 +13,6 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/calendar"
 )
 
-var _ analysis.MuteService = (*Watcher)(nil)
-
 // maxMutes bounds how many mutes are remembered; further ones are refused.
 const maxMutes = 1000
 
@@ -82,7 +80,7 @@ func (b *book) muted(entity, step string, at time.Time) bool {
 	return false
 }
 
-// Mute implements [analysis.MuteService].
+// Mute implements [analysis.EntropyService].
 func (w *Watcher) Mute(ctx context.Context, m analysis.EntropyMute) (analysis.EntropyMute, error) {
 	if err := m.Validate(); err != nil {
 		return m, err
@@ -113,7 +111,7 @@ func (w *Watcher) Mute(ctx context.Context, m analysis.EntropyMute) (analysis.En
 	return m, w.recordMute(ctx, &m)
 }
 
-// Unmute implements [analysis.MuteService].
+// Unmute implements [analysis.EntropyService].
 func (w *Watcher) Unmute(ctx context.Context, id string) error {
 	found := analysis.EntropyMute{}
 	if err := w.ask(ctx, func(e *engine) {
@@ -140,7 +138,7 @@ func (w *Watcher) recordMute(ctx context.Context, m *analysis.EntropyMute) error
 	return w.record(ctx, []entropy.Event{e})
 }
 
-// Mutes implements [analysis.MuteService].
+// Mutes implements [analysis.EntropyService].
 func (w *Watcher) Mutes(ctx context.Context) (all []analysis.EntropyMute, err error) {
 	err = w.ask(ctx, func(e *engine) { all = append([]analysis.EntropyMute{}, e.book.mutes...) })
 	return all, err

@@ -36,7 +36,7 @@ func TestOfflineAndMutes(t *testing.T) {
 		}
 	}
 	shown(1)
-	muting := s.(analysis.MuteService)
+	muting := s
 	m, err := muting.Mute(ctx, analysis.EntropyMute{Entity: "job:", From: day0.AddDate(0, 0, 30), Until: day0.AddDate(0, 0, 31), Repeat: analysis.MuteYearly, Reason: "move"})
 	if err != nil || m.ID == "" {
 		t.Fatalf("%+v, %v", m, err)

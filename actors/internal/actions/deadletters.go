@@ -168,7 +168,7 @@ func (s *Service) ReplayDeadLetter(ctx context.Context, id string, op entropy.Op
 	return s.replay(ctx, id, op, false)
 }
 
-// ForceReplay implements actions.ReplayForcer.
+// ForceReplay implements entropy.Service.
 func (s *Service) ForceReplay(ctx context.Context, id string, op entropy.Operation) (entropy.ActionResult, error) {
 	return s.replay(ctx, id, op, true)
 }

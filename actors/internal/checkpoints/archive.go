@@ -15,7 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-// ArchiveCheckpoint implements jobs.CheckpointArchiver.
+// ArchiveCheckpoint implements entropy.Service.
 func (s *Service) ArchiveCheckpoint(ctx context.Context, id entropy.JobID, manifest string) (io.ReadCloser, error) {
 	j, err := s.cfg.Jobs.Find(ctx, id)
 	if err != nil {

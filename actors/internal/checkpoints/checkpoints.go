@@ -19,7 +19,6 @@ import (
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/files/optional"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 )
 
@@ -37,6 +36,8 @@ type Store interface {
 	PruneCheckpoints(id entropy.JobID, keep []jobs.CheckpointPart) error
 	// CheckpointJobs returns the jobs that have parts stored.
 	CheckpointJobs() ([]entropy.JobID, error)
+	// LinkCheckpoints makes the checkpoints of one job available to another job.
+	LinkCheckpoints(from, to entropy.JobID, manifests []jobs.CheckpointPart) error
 }
 
 // Config configures a [Service].
@@ -56,7 +57,6 @@ type Config struct {
 // Service implements the checkpoint methods of actors.System, which exports them by embedding it. It is safe for concurrent use.
 type Service struct {
 	cfg    Config
-	linker optional.CheckpointLinker // if nil, jobs cannot inherit checkpoints
 	saving jobLocks
 	shards liveShards
 }
@@ -67,8 +67,7 @@ type Manager struct{ *Service }
 
 // New returns a manager.
 func New(cfg Config) Manager {
-	linker, _ := cfg.Store.(optional.CheckpointLinker)
-	return Manager{&Service{cfg: cfg, linker: linker, shards: liveShards{sets: make(map[entropy.AssignmentID]shardSet)}}}
+	return Manager{&Service{cfg: cfg, shards: liveShards{sets: make(map[entropy.AssignmentID]shardSet)}}}
 }
 
 // jobLocks serializes committing a job's checkpoint with removing the job's unused checkpoint parts, so that no part is
@@ -337,14 +336,11 @@ func (s Manager) StoreInherited(g *jobs.Group) error {
 		if len(j.Inherited) == 0 {
 			continue
 		}
-		if s.linker == nil {
-			return entropy.Errorf(entropy.CodeInvalid, "this control plane cannot resume jobs from checkpoints")
-		}
 		var manifests []jobs.CheckpointPart
 		for _, c := range j.Inherited {
 			manifests = append(manifests, c.Manifest)
 		}
-		err := s.linker.LinkCheckpoints(j.Spec.RetryOf, j.ID, manifests)
+		err := s.cfg.Store.LinkCheckpoints(j.Spec.RetryOf, j.ID, manifests)
 		if entropy.ErrorCode(err) == entropy.CodeNotFound {
 			return CannotResume(j.Spec.RetryOf, "no longer has its checkpoints, which are deleted seven days after a job ends")
 		}

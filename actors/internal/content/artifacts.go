@@ -128,10 +128,8 @@ func (s *Service) StageArtifacts(ctx context.Context, id entropy.JobID, a entrop
 // stageBatch stages the files in batch, which maps each SHA-256 to its content. It returns the hashes of those that
 // could not be staged.
 func (s *Service) stageBatch(ctx context.Context, a entropy.AssignmentID, batch map[string][]byte) (missing []string) {
-	if s.stager != nil {
-		if missing, err := s.stager.StageMany(a, batch); err == nil {
-			return missing
-		}
+	if missing, err := s.cfg.Store.StageMany(a, batch); err == nil {
+		return missing
 	}
 	for _, hash := range slices.Sorted(maps.Keys(batch)) {
 		size := int64(len(batch[hash]))
@@ -201,8 +199,8 @@ func (s *Service) StageArtifact(ctx context.Context, u jobs.ArtifactUpload, r io
 
 // admitChanges refuses changes that exceed the tenant's allowance or the whole disk, before any space is set aside.
 func (s *Service) admitChanges(ctx context.Context, u *jobs.ArtifactUpload) error {
-	if store, ok := s.cfg.Store.(interface{ CheckpointRoom(n int64) error }); ok && u.Offset == 0 && u.Size > floor.Small {
-		if err := store.CheckpointRoom(u.Changes); floor.TooSmall(err) {
+	if u.Offset == 0 && u.Size > floor.Small {
+		if err := s.cfg.Store.CheckpointRoom(u.Changes); floor.TooSmall(err) {
 			return err
 		}
 	}

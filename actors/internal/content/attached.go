@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/internal/disk"
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
@@ -38,7 +37,7 @@ func (s Manager) StoreResults(ctx context.Context, items []jobs.Completion, repl
 			files.Go(func() { unpublished[i] = !s.stageAttachedFiles(ctx, c, reply) || !s.publish(ctx, c, reply) })
 		}
 	}
-	err := s.putLogs(ctx, outputs)
+	err := s.cfg.Store.PutLogs(outputs)
 	for _, done := range charges {
 		done(err == nil)
 	}
@@ -62,23 +61,6 @@ func (s *Service) admitOutput(ctx context.Context, c *jobs.Completion) (done fun
 		return nil, err
 	}
 	return s.cfg.Disk.ChargeAttached(ctx, c)
-}
-
-func (s *Service) putLogs(ctx context.Context, outputs map[entropy.AssignmentID]*jobs.Attachment) error {
-	if s.logPutter != nil {
-		return s.logPutter.PutLogs(outputs)
-	}
-	for a, output := range outputs {
-		for i, data := range [][]byte{output.Stdout, output.Stderr} {
-			if _, err := s.cfg.Store.AppendLog(a, [...]string{disk.Stdout, disk.Stderr}[i], 0, data); err != nil {
-				return err
-			}
-		}
-		if _, err := s.cfg.Store.Publish(ctx, a, nil); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // stageAttachedFiles stages the artifacts that a completion carries, and reports whether it succeeded.

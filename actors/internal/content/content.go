@@ -11,7 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
 	"github.com/entropy-fabric/entropy/actors/internal/disk"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
-	"github.com/entropy-fabric/entropy/internal/files/optional"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
@@ -30,10 +30,12 @@ type Store interface {
 	SkipLog(a entropy.AssignmentID, stream string, offset int64) error
 	ReadLog(a entropy.AssignmentID, stream string, offset int64, limit int) (data []byte, next int64, err error)
 	LogSize(a entropy.AssignmentID, stream string) int64
-}
-
-// UploadStore is an optional extension of [Store] for resumable uploads and for isolating tenants' content.
-type UploadStore interface {
+	// StageMany stages many artifacts of an assignment with a single disk flush.
+	StageMany(a entropy.AssignmentID, contents map[string][]byte) (missing []string, err error)
+	// PutLogs stores the whole output of many assignments with one flush.
+	PutLogs(outputs map[entropy.AssignmentID]*jobs.Attachment) error
+	// CheckpointRoom returns CodeDiskFull if the given number of bytes does not fit.
+	CheckpointRoom(bytes int64) error
 	// Resume continues a tenant's upload from an offset, and returns how many bytes have arrived.
 	Resume(ctx context.Context, tenant, sha256 string, size, offset int64, r io.Reader) (int64, error)
 	// NoteOwner records that a tenant has some content, and Owns looks that up.
@@ -60,10 +62,6 @@ type Service struct {
 	cfg       Config
 	recent    recentUploads
 	publisher publisher
-	// The store's optional interfaces, or nil.
-	uploads   UploadStore
-	stager    optional.BatchStager
-	logPutter optional.LogPutter
 }
 
 // Manager extends [Service] with methods for use inside the control plane, which must not become part of the API of
@@ -72,11 +70,7 @@ type Manager struct{ *Service }
 
 // New returns a manager.
 func New(cfg Config) Manager {
-	s := &Service{cfg: cfg}
-	s.uploads, _ = cfg.Store.(UploadStore)
-	s.stager, _ = cfg.Store.(optional.BatchStager)
-	s.logPutter, _ = cfg.Store.(optional.LogPutter)
-	return Manager{s}
+	return Manager{&Service{cfg: cfg}}
 }
 
 // withFiles returns a job whose files have not been deleted.

@@ -19,9 +19,6 @@ import (
 
 // confinedTenant returns the tenant whose content the caller is limited to, or "".
 func (s *Service) confinedTenant(ctx context.Context) string {
-	if s.uploads == nil {
-		return ""
-	}
 	return core.PrincipalFrom(ctx).Within()
 }
 
@@ -39,7 +36,7 @@ func (s *Service) noteDownload(ctx context.Context, blobs ...entropy.Artifact) {
 	}
 	for _, b := range blobs {
 		if b.Size >= tree.MinReused {
-			_ = s.uploads.NoteOwner(downloaderOf(ctx), b.SHA256) // without the record, the user uploads the blob
+			_ = s.cfg.Store.NoteOwner(downloaderOf(ctx), b.SHA256) // without the record, the user uploads the blob
 		}
 	}
 }
@@ -47,7 +44,7 @@ func (s *Service) noteDownload(ctx context.Context, blobs ...entropy.Artifact) {
 // putOwned stores a blob, and records that the caller's tenant may use it. To prove that it has the content, each
 // tenant must send all of it once, even if the blob is already stored.
 func (s *Service) putOwned(ctx context.Context, hash string, size int64, r io.Reader) error {
-	tenant, store := s.confinedTenant(ctx), s.uploads
+	tenant, store := s.confinedTenant(ctx), s.cfg.Store
 	if tenant == "" || store.Owns(tenant, hash) {
 		return s.cfg.Store.Put(ctx, hash, size, r)
 	}
@@ -65,12 +62,9 @@ func (s *Service) putOwned(ctx context.Context, hash string, size int64, r io.Re
 	return store.NoteOwner(tenant, hash)
 }
 
-// ResumeBlob implements jobs.BlobResumer.
+// ResumeBlob implements entropy.Service.
 func (s *Service) ResumeBlob(ctx context.Context, hash string, size, offset int64, r io.Reader) (int64, error) {
-	tenant, store := s.confinedTenant(ctx), s.uploads
-	if store == nil {
-		return 0, entropy.Errorf(entropy.CodeNotFound, "this control plane cannot resume uploads")
-	}
+	tenant, store := s.confinedTenant(ctx), s.cfg.Store
 	if len(s.missingFor(ctx, []string{hash})) == 0 {
 		return size, nil
 	}
@@ -89,7 +83,7 @@ func (s *Service) ResumeBlob(ctx context.Context, hash string, size, offset int6
 
 // missingFor returns the hashes that the caller has to upload before referring to them.
 func (s *Service) missingFor(ctx context.Context, hashes []string) []string {
-	tenant, store := s.confinedTenant(ctx), s.uploads
+	tenant, store := s.confinedTenant(ctx), s.cfg.Store
 	if tenant == "" {
 		return s.cfg.Store.Missing(hashes)
 	}
@@ -171,7 +165,7 @@ func (c *Checker) checkBlob(ctx context.Context, hash, name string) error {
 	if len(c.s.cfg.Store.Missing([]string{hash})) > 0 {
 		return inputNotStored(name)
 	}
-	tenant, store := c.s.confinedTenant(ctx), c.s.uploads
+	tenant, store := c.s.confinedTenant(ctx), c.s.cfg.Store
 	if tenant == "" || store.Owns(tenant, hash) {
 		return nil
 	}

@@ -2,13 +2,6 @@ package disk
 
 import "github.com/entropy-fabric/entropy"
 
-// linkingStore is a [Store] in which several jobs can share checkpoint files, as when a retry resumes from the original
-// job's checkpoint. It is a separate interface because adding a method to the exported Store would break its
-// implementations.
-type linkingStore interface {
-	CheckpointFiles(id entropy.JobID) (map[uint64]int64, error)
-}
-
 // jobCheckpoints is the disk usage of one job's checkpoints.
 type jobCheckpoints struct {
 	files map[uint64]int64 // sizes by inode
@@ -19,12 +12,7 @@ type jobCheckpoints struct {
 // jobs share counts only once in c.
 func (s *Service) measureCheckpoints(c *usage, id entropy.JobID) (size int64, err error) {
 	var now jobCheckpoints
-	if store, ok := s.cfg.Store.(linkingStore); ok {
-		now.files, err = store.CheckpointFiles(id)
-	} else {
-		now.other, _, err = s.cfg.Store.WeighCheckpoints(id)
-	}
-	if err != nil {
+	if now.files, err = s.cfg.Store.CheckpointFiles(id); err != nil {
 		return 0, err
 	}
 	for inode, n := range c.checkpoints[id].files {
@@ -39,11 +27,11 @@ func (s *Service) measureCheckpoints(c *usage, id entropy.JobID) (size int64, er
 		}
 		size += n
 	}
-	c.Checkpoints += now.other - c.checkpoints[id].other
-	if c.checkpoints[id] = now; size+now.other == 0 {
+	c.Checkpoints -= c.checkpoints[id].other
+	if c.checkpoints[id] = now; size == 0 {
 		delete(c.checkpoints, id)
 	}
-	return size + now.other, nil
+	return size, nil
 }
 
 // link identifies a file. The size is part of it because inodes are reused.

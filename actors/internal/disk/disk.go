@@ -18,7 +18,8 @@ import (
 type Store interface {
 	// Size returns the size of stored content, and whether it is stored.
 	Size(sha256 string) (int64, bool)
-	WeighCheckpoints(id entropy.JobID) (bytes int64, there bool, err error)
+	// CheckpointFiles returns the sizes of a job's checkpoint files by inode, because jobs can share them.
+	CheckpointFiles(id entropy.JobID) (map[uint64]int64, error)
 	RemoveLogs(ids []entropy.AssignmentID) error
 	// NoteUpload records that a tenant uploads content that no job uses yet. Uploads returns the
 	// sizes of that content by hash, and ForgetUploads removes the records.

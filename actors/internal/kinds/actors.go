@@ -141,7 +141,7 @@ func (s *Service) newest(ctx context.Context, a address) (id entropy.JobID, ende
 	return "", false, nil
 }
 
-// NamedActor implements [jobs.KindService].
+// NamedActor implements [jobs.ActorService].
 func (s *Service) NamedActor(ctx context.Context, tenant string, name jobs.ActorName) (*entropy.Job, error) {
 	tenant, err := callerTenant(ctx, tenant)
 	a := address{tenant, name}

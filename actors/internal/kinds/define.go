@@ -19,7 +19,7 @@ const (
 	deployRetryDelay = 5 * time.Second
 )
 
-// DefineKind implements [jobs.KindService].
+// DefineKind implements [jobs.ActorService].
 func (s *Service) DefineKind(ctx context.Context, kind string, spec entropy.JobSpec) error {
 	if who := core.PrincipalFrom(ctx); who.Role == core.RoleJob {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: job %s can define a kind only along with a message to it", who.Name)

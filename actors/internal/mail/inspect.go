@@ -13,8 +13,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-var _ jobs.ActorInspector = (*Service)(nil)
-
 const (
 	// shown limits each list of a [jobs.ActorView].
 	shown = 10
@@ -22,7 +20,7 @@ const (
 	searchedEvents = 5000
 )
 
-// InspectActor implements [jobs.ActorInspector].
+// InspectActor implements [jobs.ActorService].
 func (s *Service) InspectActor(ctx context.Context, id entropy.JobID) (v jobs.ActorView, _ error) {
 	j, err := s.cfg.Jobs.FindJob(ctx, id)
 	if err != nil {
@@ -174,7 +172,7 @@ func (x *inspection) addRejectedTurns(ctx context.Context) error {
 	return nil
 }
 
-// SkipMessage implements [jobs.ActorInspector].
+// SkipMessage implements [jobs.ActorService].
 func (s *Service) SkipMessage(ctx context.Context, id entropy.JobID, number uint64) error {
 	j, err := s.cfg.Jobs.FindJob(ctx, id)
 	if err = cmp.Or(err, s.cfg.Operations.Writable()); err != nil {

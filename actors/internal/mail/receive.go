@@ -167,7 +167,7 @@ func (s *Service) outlivedRestore(j *entropy.Job) bool {
 	return j.Spec.Retry.NoRetry && j.Lease != nil && s.cfg.TakenOver[j.Lease.AssignmentID]
 }
 
-// Ends implements jobs.StateService.
+// Ends implements jobs.ActorService.
 func (s *Service) Ends(ctx context.Context, id entropy.JobID, q jobs.EndQuery) (jobs.EndPage, error) {
 	page := jobs.EndPage{IDs: []entropy.JobID{}, Next: q.After}
 	actor, err := s.actor(ctx, id)

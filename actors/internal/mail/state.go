@@ -19,7 +19,7 @@ func (s *Service) actor(ctx context.Context, id entropy.JobID) (*entropy.Job, er
 	return v.(*job.FoundMail).Job, nil
 }
 
-// LoadState implements jobs.StateService.
+// LoadState implements jobs.ActorService.
 func (s *Service) LoadState(ctx context.Context, id entropy.JobID) (jobs.ActorState, error) {
 	j, err := s.actor(ctx, id)
 	if attempt, denied := s.readerOf(ctx, id); err == nil && denied == nil && !j.ActorRecord().Stateful {
@@ -35,7 +35,7 @@ func (s *Service) LoadState(ctx context.Context, id entropy.JobID) (jobs.ActorSt
 	return jobs.ActorState{Value: saved[0].Body, Through: j.Actor.Through, Ends: new(j.Actor.Ends), Sleep: j.Sleeping()}, nil
 }
 
-// SaveState implements jobs.StateService.
+// SaveState implements jobs.ActorService.
 func (s *Service) SaveState(ctx context.Context, id entropy.JobID, state jobs.ActorState) error {
 	attempt, denied := s.readerOf(ctx, id)
 	value, invalid := jobs.CompactMail(state.Value)

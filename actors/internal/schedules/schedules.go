@@ -121,7 +121,7 @@ func (s *Service) CreateSchedule(ctx context.Context, spec entropy.ScheduleSpec,
 	})
 }
 
-// UpdateSchedule implements schedules.ScheduleUpdater.
+// UpdateSchedule implements entropy.Service.
 func (s *Service) UpdateSchedule(ctx context.Context, change entropy.ScheduleSpec, op entropy.Operation) (entropy.ScheduleInfo, error) {
 	found, _, err := s.findSchedule(ctx, change.Name)
 	if err != nil {

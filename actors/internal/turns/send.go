@@ -16,7 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
-// SendNamed implements [jobs.KindService].
+// SendNamed implements [jobs.ActorService].
 func (s *Service) SendNamed(ctx context.Context, m jobs.NamedMessage) (_ jobs.NamedReceipt, err error) {
 	if m.Tenant, err = s.cfg.Kinds.Tenant(ctx, m.Tenant); err != nil {
 		return jobs.NamedReceipt{}, err

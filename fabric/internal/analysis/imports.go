@@ -8,7 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 )
 
-// Intake returns the service for external events. It also implements [api.ImportService].
+// Intake returns the service for external events.
 func (e *Engine) Intake() entropy.IngestService {
 	return struct {
 		*ingest.Inbox

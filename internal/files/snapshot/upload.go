@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
@@ -60,14 +59,10 @@ func Upload(ctx context.Context, service entropy.Service, blobs []Blob, progress
 
 func put(ctx context.Context, service entropy.Service, b *Blob, content io.ReadSeeker, progress func(files, bytes int64)) error {
 	body := &watched{Reader: content, ctx: ctx, progress: progress}
-	resumer, ok := service.(jobs.BlobResumer)
-	if !ok || b.Size < resumable {
+	if b.Size < resumable {
 		return service.PutBlob(ctx, b.SHA256, b.Size, body)
 	}
-	at, err := resumer.ResumeBlob(ctx, b.SHA256, b.Size, b.Size, strings.NewReader(""))
-	if entropy.ErrorCode(err) == entropy.CodeNotFound { // an older control plane has no resumable uploads
-		return service.PutBlob(ctx, b.SHA256, b.Size, body)
-	}
+	at, err := service.ResumeBlob(ctx, b.SHA256, b.Size, b.Size, strings.NewReader(""))
 	progress(0, at)
 	if err != nil || at == b.Size {
 		return err
@@ -75,7 +70,7 @@ func put(ctx context.Context, service entropy.Service, b *Blob, content io.ReadS
 	if _, err := content.Seek(at, io.SeekStart); err != nil {
 		return err
 	}
-	if at, err = resumer.ResumeBlob(ctx, b.SHA256, b.Size, at, body); err == nil && at < b.Size {
+	if at, err = service.ResumeBlob(ctx, b.SHA256, b.Size, at, body); err == nil && at < b.Size {
 		return entropy.Errorf(entropy.CodeUnavailable, "the upload of %s was interrupted after %d bytes", b.Local, at)
 	}
 	return err

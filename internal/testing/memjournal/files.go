@@ -21,6 +21,9 @@ type Files struct {
 	staged map[entropy.AssignmentID]contents
 	parts  map[entropy.JobID]contents // checkpoint parts
 	logs   map[logKey][]byte
+
+	uploads map[string]contents // incomplete uploads, by tenant
+	owned   map[[2]string]bool  // by tenant and SHA-256
 }
 
 // contents holds files by their SHA-256.
@@ -34,7 +37,7 @@ type logKey struct {
 // NewFiles returns an empty store.
 func NewFiles() *Files {
 	return &Files{blobs: contents{}, staged: map[entropy.AssignmentID]contents{},
-		parts: map[entropy.JobID]contents{}, logs: map[logKey][]byte{}}
+		parts: map[entropy.JobID]contents{}, logs: map[logKey][]byte{}, uploads: map[string]contents{}, owned: map[[2]string]bool{}}
 }
 
 // contentsOf returns all[key], first creating an empty entry if there is none.
@@ -98,6 +101,38 @@ func (f *Files) Put(_ context.Context, sum string, size int64, r io.Reader) erro
 	return f.receive(r, func(b []byte) error { return f.blobs.put(sum, size, b) })
 }
 
+// Resume continues a tenant's upload of a blob, and returns how many bytes have arrived.
+func (f *Files) Resume(_ context.Context, tenant, sum string, size, offset int64, r io.Reader) (n int64, err error) {
+	err = f.receive(r, func(piece []byte) error {
+		begun := contentsOf(f.uploads, tenant)
+		b := extend(begun[sum], offset, piece)
+		if n = int64(len(b)); n < size {
+			begun[sum] = b
+			return nil
+		}
+		delete(begun, sum)
+		return f.blobs.put(sum, size, b)
+	})
+	return n, err
+}
+
+// NoteOwner records that a tenant has some content.
+func (f *Files) NoteOwner(tenant string, hashes ...string) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, sum := range hashes {
+		f.owned[[2]string{tenant, sum}] = true
+	}
+	return nil
+}
+
+// Owns reports whether a tenant has some content.
+func (f *Files) Owns(tenant, sum string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.owned[[2]string{tenant, sum}]
+}
+
 // Missing returns the hashes that are not stored.
 func (f *Files) Missing(hashes []string) (missing []string) {
 	f.mu.Lock()
@@ -132,6 +167,18 @@ func (f *Files) Stage(_ context.Context, a entropy.AssignmentID, sum string, siz
 	return n, err
 }
 
+// StageMany stages whole artifacts, and returns the hashes that do not match their content.
+func (f *Files) StageMany(a entropy.AssignmentID, all map[string][]byte) (missing []string, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, sum := range slices.Sorted(maps.Keys(all)) {
+		if contentsOf(f.staged, a).put(sum, int64(len(all[sum])), all[sum]) != nil {
+			missing = append(missing, sum)
+		}
+	}
+	return missing, nil
+}
+
 // Publish moves the completely staged artifacts into the blob store.
 func (f *Files) Publish(_ context.Context, a entropy.AssignmentID, arts []entropy.Artifact) (missing []string, err error) {
 	f.mu.Lock()
@@ -162,6 +209,18 @@ func (f *Files) AppendLog(a entropy.AssignmentID, stream string, offset int64, p
 	key := logKey{a, stream}
 	f.logs[key] = extend(f.logs[key], offset, p)
 	return int64(len(f.logs[key])), nil
+}
+
+// PutLogs stores the whole output of assignments.
+func (f *Files) PutLogs(outputs map[entropy.AssignmentID]*jobs.Attachment) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for a, output := range outputs {
+		for key, p := range map[logKey][]byte{{a, "stdout"}: output.Stdout, {a, "stderr"}: output.Stderr} {
+			f.logs[key] = extend(f.logs[key], 0, p)
+		}
+	}
+	return nil
 }
 
 // SkipLog fills a log with empty lines up to an offset.

@@ -38,7 +38,7 @@ func (h *handlers) evacuate(ctx context.Context, t *executor.Task) (any, error) 
 	send := func(ctx context.Context) (entropy.WorkerInfo, error) {
 		return h.Service.SetWorker(ctx, id, jobs.WorkerEvacuate, order)
 	}
-	w, err := send(ctx)
+	_, err = send(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("worker %s: %w", id, err)
 	}
@@ -54,18 +54,9 @@ func (h *handlers) evacuate(ctx context.Context, t *executor.Task) (any, error) 
 	return map[string]any{"worker_id": id, "mode": jobs.WorkerEvacuate, "jobs": report.Jobs[:shown], "omitted": report.Omitted + len(report.Jobs) - shown}, nil
 }
 
-// workerLister is a [Service] that can also list the workers.
-type workerLister interface {
-	Workers(ctx context.Context) ([]entropy.WorkerInfo, error)
-}
-
 // isEvacuated reports whether a worker is under an operator's evacuation.
 func (h *handlers) isEvacuated(ctx context.Context, id entropy.WorkerID) (bool, error) {
-	lister, ok := h.Service.(workerLister)
-	if !ok {
-		return false, executor.Invalidf("this executor does not support only_evacuation")
-	}
-	workers, err := lister.Workers(ctx)
+	workers, err := h.Service.Workers(ctx)
 	if err != nil {
 		return false, fmt.Errorf("list the workers: %w", err)
 	}

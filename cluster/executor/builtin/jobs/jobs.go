@@ -36,6 +36,9 @@ type Service interface {
 	WaitAction(ctx context.Context, id entropy.ActionID, max time.Duration) (entropy.ActionInfo, error)
 	SetAction(ctx context.Context, id entropy.ActionID, verb entropy.ActionVerb, op entropy.Operation) (entropy.ActionInfo, error)
 	SetWorker(ctx context.Context, id entropy.WorkerID, mode entropy.WorkerMode, op entropy.Operation) (entropy.WorkerInfo, error)
+	CheckSubmit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error)
+	Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkReply, error)
+	Workers(ctx context.Context) ([]entropy.WorkerInfo, error)
 }
 
 // Config sets the service that the commands call, and the identity that they use.
@@ -47,17 +50,8 @@ type Config struct {
 	Poll time.Duration
 }
 
-var _ dryRunner = (*entropy.Client)(nil)
-
-// dryRunner is a [Service] that can check jobs without creating them, as a control plane and its client can.
-type dryRunner interface {
-	CheckSubmit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error)
-	Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkReply, error)
-}
-
 type handlers struct {
 	Config
-	dry dryRunner // nil if the service does not support dry runs
 }
 
 // Register registers the handlers of [Commands].
@@ -70,7 +64,6 @@ func Register(to executor.Registry, conf Config) error {
 	}
 	conf.Poll = cmp.Or(conf.Poll, 20*time.Second)
 	h := &handlers{Config: conf}
-	h.dry, _ = conf.Service.(dryRunner)
 	const job, force = "job_id string default: the entity", "force boolean even if it succeeded"
 	const worker = "worker_id string default: the entity"
 	for command, x := range map[string]struct {
@@ -190,10 +183,7 @@ func (h *handlers) restart(ctx context.Context, t *executor.Task) (any, error) {
 // checkRetry uses a dry run to test whether the job could be resubmitted. It ignores the objection that the job has not
 // ended yet.
 func (h *handlers) checkRetry(ctx context.Context, id entropy.JobID) error {
-	if h.dry == nil {
-		return nil
-	}
-	reply, err := h.dry.Bulk(ctx, entropy.BulkRequest{Verb: entropy.VerbRetry, IDs: []entropy.JobID{id}, DryRun: true})
+	reply, err := h.Service.Bulk(ctx, entropy.BulkRequest{Verb: entropy.VerbRetry, IDs: []entropy.JobID{id}, DryRun: true})
 	if err == nil && len(reply.Items) > 0 && reply.Items[0].Error != nil && reply.Items[0].Error.Code != entropy.CodeConflict {
 		return fmt.Errorf("job %s cannot run again: %w", id, reply.Items[0].Error)
 	}
@@ -305,10 +295,7 @@ func (h *handlers) submit(ctx context.Context, t *executor.Task) (any, error) {
 	}
 	submit, would := h.Service.Submit, map[string]any{"would": "submit", "name": sub.Spec.Name, "command": sub.Spec.Command}
 	if t.DryRun() {
-		if h.dry == nil {
-			return would, nil
-		}
-		submit = h.dry.CheckSubmit
+		submit = h.Service.CheckSubmit
 	}
 	res, err := submit(ctx, []entropy.Submission{sub})
 	if err != nil {

@@ -62,7 +62,7 @@ func (f *offlineFlags) muteOffline(ctx context.Context, a *cli.App, service entr
 		return err
 	}
 	for _, m := range c.Mutes {
-		if _, err := service.(analysis.MuteService).Mute(ctx, m); err != nil {
+		if _, err := service.Mute(ctx, m); err != nil {
 			return err
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/api/service"
 )
 
@@ -18,35 +17,22 @@ import (
 // embed this interface.
 type Client interface {
 	entropy.Service
-	jobs.ActorService
-	jobs.StateService
 	analysis.AnalyticsService
 	service.AttentionService
 	jobs.BatchService
-	jobs.CheckpointArchiver
 	service.DiskService
-	jobs.Editor
 	entropy.EntropyService
 	entropy.IngestService
-	analysis.MuteService
-	actions.ReplayForcer
-	jobs.Requeuer
 	analysis.RuleService
-	schedules.ScheduleUpdater
 	jobs.TunnelService
-	analysis.ImportService
-	jobs.KindService
 
 	ResolveJob(ctx context.Context, ref jobs.Ref) (jobs.Resolved, error)
 	WithRetries() entropy.Service
 
 	ArrayFailures(ctx context.Context, id entropy.JobID, retries bool) (service.ArrayFailures, error)
 	ArrayTable(ctx context.Context, id entropy.JobID, q service.TableQuery) (service.ArrayTable, error)
-	CheckSubmit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error)
 	Commands(ctx context.Context) ([]actions.CommandInfo, error)
-	DiscardFiles(ctx context.Context, id entropy.JobID) (service.DeletedFiles, error)
 	Executors(ctx context.Context) ([]actions.ExecutorInfo, error)
-	Kinds(ctx context.Context, tenant string) ([]jobs.ActorKind, error)
 	Members(ctx context.Context) (auth.MemberList, error)
 	Tenants(ctx context.Context) ([]service.TenantInfo, error)
 	Usage(ctx context.Context, q service.UsageQuery) (service.UsageReport, error)

@@ -18,11 +18,10 @@ const (
 
 // drawActor prints an actor's state, last error, messages and timers, if the caller may see them.
 func drawActor(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) error {
-	inspector, ok := service.(jobs.ActorInspector)
-	if !ok || !j.Spec.Actor || j.Array != nil || j.Version == 0 || j.FilesDeletedAt != nil {
+	if !j.Spec.Actor || j.Array != nil || j.Version == 0 || j.FilesDeletedAt != nil {
 		return nil
 	}
-	v, err := inspector.InspectActor(ctx, j.ID)
+	v, err := service.InspectActor(ctx, j.ID)
 	switch {
 	case entropy.ErrorCode(err) == entropy.CodeForbidden:
 		return nil
@@ -68,11 +67,7 @@ func drawMessages(a *cli.App, title string, total int, list []jobs.MessageView) 
 // skipMessage returns the operation that skips one of an actor's messages, and releases the actor.
 func skipMessage(number uint64) Changer {
 	return func(service cli.Client, ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
-		inspector, ok := service.(jobs.ActorInspector)
-		if !ok {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "this control plane cannot skip messages")
-		}
-		if err := inspector.SkipMessage(ctx, id, number); err != nil {
+		if err := service.SkipMessage(ctx, id, number); err != nil {
 			return nil, err
 		}
 		if j, err := service.Job(ctx, id); err != nil || !j.Held {

@@ -54,11 +54,7 @@ func sendNamed(ctx context.Context, a *cli.App, client cli.Client, to apijobs.Ac
 
 // noteLastError prints the last error of an actor that is failing, and reports whether it did.
 func noteLastError(ctx context.Context, a *cli.App, client cli.Client, name apijobs.ActorName, id entropy.JobID) bool {
-	inspector, ok := client.(apijobs.ActorInspector)
-	if !ok {
-		return false
-	}
-	v, err := inspector.InspectActor(ctx, id)
+	v, err := client.InspectActor(ctx, id)
 	if err != nil || v.LastError == "" {
 		return false
 	}
