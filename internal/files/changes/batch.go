@@ -88,7 +88,7 @@ func (f *fetcher) noteIncomplete(ctx context.Context, j *entropy.Job, jobs []*en
 			}
 			f.Notef("warning: job %s did not succeed (%s), so its files may be incomplete", ref(j), end)
 			if id, err := reruns.NewIndex(f.service).Follow(ctx, j); err == nil && id != j.ID {
-				f.Notef("warning: it has been retried; for the retry's files, run: entropy slurm fetch %s", id)
+				f.Notef("warning: it has been retried; for the retry's files, run: entropy fetch %s", id)
 			}
 		}
 		return nil
@@ -99,7 +99,7 @@ func (f *fetcher) noteIncomplete(ctx context.Context, j *entropy.Job, jobs []*en
 	}
 	again, err := reruns.Since(ctx, f.service, j, j.CreatedAt)
 	for _, id := range again {
-		f.Notef("warning: work that had succeeded was run again; for the newer files, run: entropy slurm fetch %s", id)
+		f.Notef("warning: work that had succeeded was run again; for the newer files, run: entropy fetch %s", id)
 	}
 	return err
 }
@@ -226,7 +226,7 @@ func (f *fetcher) closeBatch(j *entropy.Job, unusable error) {
 	}
 	f.close()
 	f.list("changed or deleted since an earlier fetch, and not fetched again: %s; "+
-		"to get a file back, fetch the job that wrote it, or use entropy slurm fetch -O DIR", f.undone)
+		"to get a file back, fetch the job that wrote it, or use entropy fetch -O DIR", f.undone)
 	f.list("warning: job "+ref(j)+" or its chain deleted %s; a fetch deletes nothing, so remove your copies before another job uses them", f.deleted)
 	f.list("moved earlier results to %s", d.moved)
 	if len(d.aside) > 0 {

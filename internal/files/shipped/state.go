@@ -5,7 +5,7 @@
 // directories, symlinks, deletions, times, and the versions that each file replaced. A checkpoint holds the same
 // files. The next attempt, or a dependent job, receives them as inputs. A --here job saves a tree instead; see [ReadTree].
 //
-// The control plane and entropy slurm fetch combine states by the same rule; see [Merge].
+// The control plane and entropy fetch combine states by the same rule; see [Merge].
 package shipped
 
 import (

@@ -404,9 +404,6 @@ func ContentFacts(spec *entropy.JobSpec, add func(label, value string)) {
 // directoryOf describes where a job of sbatch or --here runs. It returns "" for other jobs.
 func directoryOf(j *entropy.Job) string {
 	b, fetch := dirid.Placement(&j.Spec), "entropy fetch "+cli.JobRef(j)
-	if j.Spec.Batch != nil {
-		fetch = "entropy slurm fetch " + cli.JobRef(j)
-	}
 	switch dirid.ModeOf(&j.Spec) {
 	case dirid.InPlace:
 		return b.Dir.Path

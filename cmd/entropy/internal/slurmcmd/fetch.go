@@ -19,43 +19,10 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/shell"
 )
 
-const slurmFetchLong = `Download the files that batch jobs wrote in a shipped directory, including their
-output, and print the paths. They go to the directory that the job was submitted from.
-
-A file is replaced only if it was shipped with the job or fetched from an earlier one,
-and you have not edited it since. Otherwise the job's version goes to slurm-NUMBER.files/.
-An earlier result that the job did not start from moves to its own job's slurm-NUMBER.files/.
-If jobs or nodes wrote a file differently, the last version wins, and the others go there too.` + cli.RefsHelp
-
-// slurmFetchCommand returns the command that downloads the files of batch jobs that ran in an uploaded directory.
 func slurmFetchCommand(a *cli.App) *cobra.Command {
-	var dir string
-	c := &cobra.Command{Use: "fetch JOB…", Short: "Bring back the files of a batch job whose directory was shipped", Long: slurmFetchLong,
-		Example: "  entropy slurm fetch 17", Args: cli.Argument(1, -1, "a job ID")}
-	c.Flags().StringVarP(&dir, "output-dir", "O", "", "write the files to `DIR` (default: the job's directory)")
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, ids, err := cli.ConnectJobs(ctx, a, args)
-		for i := 0; i < len(ids) && err == nil; i++ {
-			err = fetchJob(ctx, a, service, ids[i], dir)
-		}
-		return err
-	})
-}
-
-func fetchJob(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID, dir string) error {
-	j, err := service.Job(ctx, id)
-	if err != nil {
-		return err
-	}
-	if j.Spec.Batch == nil {
-		return cli.Usagef("job %[1]s was not submitted with sbatch; use entropy fetch %[1]s", cli.JobRef(j))
-	}
-	if dir == "" {
-		if dir, err = FetchDir(ctx, a, service, j); err != nil {
-			return err
-		}
-	}
-	return jobcmd.Fetch(ctx, a, service, j, dir, false)
+	c := jobcmd.FetchCommand(a, FetchDir)
+	c.Short, c.Long, c.Example = "An alias of entropy fetch", "This is an alias of entropy fetch."+cli.RefsHelp, "  entropy slurm fetch 17"
+	return c
 }
 
 // FetchDir returns the directory into which j's files are fetched by default: the one that j was submitted from. This

@@ -28,7 +28,7 @@ the script is read from standard input. Options on the command line override SBA
 environment variables, which override the script's #SBATCH and #ENTROPY lines.
 
 The job runs in the current directory, with your environment. If the workers do not
-share that directory, it is shipped, and entropy slurm fetch or --wait brings the job's
+share that directory, it is shipped, and entropy fetch or --wait brings the job's
 files back. --ship and --shared choose without asking the workers.
 
 Options that have no effect are named in a warning. See docs/jobs/slurm.md.`
@@ -159,7 +159,7 @@ func (b *batchJob) deliver(ctx context.Context) error {
 		}
 	}
 	if shipped.Is(&b.sub.Spec) && !b.script.Options.Has("wait") && b.sub.Spec.Console == nil {
-		b.a.Notef("when the job has ended, get its output and files with: entropy slurm fetch %s", b.ref)
+		b.a.Notef("when the job has ended, get its output and files with: entropy fetch %s", b.ref)
 	}
 	return nil
 }

@@ -210,7 +210,7 @@ func (b *batchJob) takeResults(c *chain) error {
 			return cli.Usagef("job %s runs in the directory itself, so a copy that is shipped now would lack its files", ref).
 				WithHint("submit both jobs with --ship, or this one when job %s has ended", ref)
 		case !shipped.Is(spec) && up.State.Terminal():
-			b.a.Notef("warning: job %s ran in a copy; this job sees its files only after entropy slurm fetch %[1]s", ref)
+			b.a.Notef("warning: job %s ran in a copy; this job sees its files only after entropy fetch %[1]s", ref)
 		case !shipped.Is(spec):
 			return cli.Usagef("job %s was shipped, so the directory itself will lack its files", ref).WithHint("use --ship, and not --shared")
 		case up.FilesDeletedAt != nil:

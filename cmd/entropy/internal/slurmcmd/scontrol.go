@@ -150,7 +150,7 @@ func (s *session) requeue(ctx context.Context, r *record, hold bool, op string) 
 		if err == nil {
 			s.notef("job %s has finished and its number cannot be reused; it runs again as job %s", r.id(), cli.JobRef(again))
 			if shipped.Is(&r.Spec) && !ranInPlace(r.Job) {
-				s.notef("it has the files that job %s left, without later changes by you or other jobs; get its results with: entropy slurm fetch %s",
+				s.notef("it has the files that job %s left, without later changes by you or other jobs; get its results with: entropy fetch %s",
 					r.id(), cli.JobRef(again))
 			}
 		}

@@ -60,7 +60,7 @@ func srunCommand(a *cli.App) *cobra.Command {
 			err = b.fetchShipped(ctx, j)
 		}
 		if err != nil && shipped.Is(&b.sub.Spec) {
-			return errors.Join(err, cli.Usagef("the job's files were not fetched; try entropy slurm fetch %s", b.ref))
+			return errors.Join(err, cli.Usagef("the job's files were not fetched; try entropy fetch %s", b.ref))
 		}
 		return ended
 	})
