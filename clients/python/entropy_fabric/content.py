@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import IO, Callable, NamedTuple
 
 from . import compress
-from .errors import InvalidRequest, NotFound, Unavailable
+from .errors import InvalidRequest, Unavailable
 from .transport import Transport, route
 
 log = logging.getLogger("entropy_fabric")
@@ -198,8 +198,10 @@ def _put(transport: Transport, blob: Blob, reached: list[int]) -> None:
         with open(blob.local, "rb") if generated is None else io.BytesIO(generated) as f:
             _check_size(blob, f)
             try:
-                if blob.size < RESUMABLE or not _resume(transport, blob, f):
+                if blob.size < RESUMABLE:
                     _send(transport, route("/v1/blobs/{}", blob.sha256), blob, f, 0, None)
+                else:
+                    _resume(transport, blob, f)
             finally:
                 reached[0] = f.tell() if blob.size >= RESUMABLE else 0
     except InvalidRequest as e:
@@ -208,19 +210,15 @@ def _put(transport: Transport, blob: Blob, reached: list[int]) -> None:
         raise _unreadable(blob.local, e) from None
 
 
-def _resume(transport: Transport, blob: Blob, f: IO[bytes]) -> bool:
-    """Uploads what has not arrived yet. Returns False if the control plane is too old for that."""
+def _resume(transport: Transport, blob: Blob, f: IO[bytes]) -> None:
+    """Uploads what has not arrived yet."""
     def send(offset: int) -> int:
         answer = _send(transport, route("/v1/uploads/{}", blob.sha256), blob, f, offset, {"size": blob.size, "offset": offset})
         return int(json.loads(answer)["size"])
 
-    try:
-        arrived = send(blob.size)
-    except NotFound:
-        return False
+    arrived = send(blob.size)
     if arrived < blob.size and send(arrived) < blob.size:
         raise Unavailable(f"the upload of {blob.local} was interrupted", "repeat it", "unavailable")
-    return True
 
 
 def _send(transport: Transport, path: str, blob: Blob, f: IO[bytes], offset: int, query: dict[str, int] | None) -> bytes:

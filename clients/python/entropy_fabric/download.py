@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import IO, Any, Callable, NamedTuple, cast
 
 from . import compress
-from .errors import EntropyError, InvalidRequest, NotFound, Unavailable
+from .errors import EntropyError, NotFound, Unavailable
 from .transport import Answer, Transport, route
 
 CONCURRENCY = 16
@@ -61,7 +61,6 @@ class _Stream:
         self.transport, self.source, self.blobs, self.first = transport, source, blobs, first
         self.stop = threading.Event()
         self.single = False  # whether to request one blob at a time
-        self.offsets = True  # false for a control plane before 0.6.0
         self.answer: Answer | None = None
         self.archive: tarfile.TarFile
         self.members: Iterator[tarfile.TarInfo]
@@ -99,7 +98,7 @@ class _Stream:
     def _open(self, blob: int, offset: int) -> None:
         self.close()
         query: dict[str, Any] = {"attempt": self.source.attempt or None, "changes": "true" if self.source.changes else None}
-        query["offset"] = offset if self.offsets and offset else None
+        query["offset"] = offset or None
         if self.first >= 0 and not self.single:
             query["skip"] = self.first + blob
         else:
@@ -107,11 +106,6 @@ class _Stream:
         headers = {"Accept-Encoding": compress.ENCODING} if self.transport.compresses else None
         try:
             self.answer = self.transport.open("GET", route("/v1/jobs/{}/artifacts.tar", self.source.job), query=query, headers=headers)
-        except InvalidRequest:
-            if not query["offset"]:
-                raise
-            self.offsets = False
-            self._open(blob, offset)
         except NotFound:
             if self.single or blob == len(self.blobs) - 1:
                 raise
@@ -120,7 +114,7 @@ class _Stream:
         else:
             self.archive = tarfile.open(fileobj=cast(IO[bytes], self.answer), mode="r|", bufsize=64 << 10)  # noqa: SIM115 - it ends with the answer
             self.members = iter(self.archive)
-            self._begin(blob, query["offset"] or 0)
+            self._begin(blob, offset)
 
     def _begin(self, blob: int, offset: int) -> None:
         member = next(self.members, None)

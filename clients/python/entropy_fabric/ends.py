@@ -32,7 +32,7 @@ class Ends:
         query = {"ids": list(waiting)} if self._position is None else {"after": self._position, "wait": f"{wait:.3f}s"}
         try:
             page = self._client.call("POST", route("/v1/jobs/{}/ends", self._actor), query, wait=wait, patience=float("inf"))
-        except NotFound:  # no descendant, or an older control plane
+        except NotFound:  # no descendant
             self._actor = None
             return self.next(waiting, wait)
         ids = [job for job in page["ids"] if job in waiting]

@@ -42,7 +42,7 @@ def can_share(client: Client) -> bool:
                 return False
             os.chmod(private, 0)
             return os.geteuid() == 0 or not _jobs_can_enter(client, private, boot)
-    except (OSError, EntropyError):  # workers run only on Linux, and an old control plane cannot ask them
+    except (OSError, EntropyError):  # workers run only on Linux
         return False
 
 

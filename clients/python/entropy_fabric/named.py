@@ -121,13 +121,7 @@ def define(transport: Transport, kind: str, command: Iterable[Word] | None, job:
     upload(transport, add_library(spec))
     if reuse:
         spec["pool"] = {"id": new_id()}  # always new, because code on the workers may have changed although the spec has not
-    try:
-        transport.call("PUT", route("/v1/kinds/{}", kind), spec)
-    except InvalidRequest:
-        if reuse and transport.level == 0:  # such a control plane refuses every kind with a pool
-            raise InvalidRequest("a kind with reuse=True needs a control plane of release 0.6.0 or later",
-                                 "upgrade it, or remove reuse=True", "invalid") from None
-        raise
+    transport.call("PUT", route("/v1/kinds/{}", kind), spec)
 
 
 def child_spec(transport: Transport, command: Iterable[Word] | None, job: Mapping[str, Any]) -> Any:

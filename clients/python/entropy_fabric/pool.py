@@ -26,7 +26,7 @@ from .calls import Call, Options, Template
 from .content import BATCH, Blob, upload
 from .download import CONCURRENCY, Wanted
 from .environment import Check
-from .errors import Conflict, EntropyError, InvalidRequest, JobCanceled, JobFailed, NotFound, Unavailable, VersionMismatch, error_of
+from .errors import Conflict, EntropyError, JobCanceled, JobFailed, NotFound, Unavailable, VersionMismatch, error_of
 from .files import save
 from .ids import new_id
 from .job import Job
@@ -296,7 +296,7 @@ class JobPool(Executor):
             return [JobFuture(Job(client, {"id": result["id"]}), chunk) for result in results if not result.get("error")]
 
         try:
-            results = self._submit_all(jobs)
+            results = self._client._submit_all(jobs, [])
             futures = [self._follow(self._remember(future)) for future in accepted(results)]
         except KeyboardInterrupt:
             if not client.transport.actor:  # the request may still take effect; repeating it settles which jobs exist
@@ -322,15 +322,6 @@ class JobPool(Executor):
             stored.update(blob.sha256 for blob in new)
             self._uploaded = until, stored
 
-    def _submit_all(self, jobs: list[tuple[str | None, dict[str, Any]]]) -> list[dict[str, Any]]:
-        try:
-            return self._client._submit_all(jobs, [])
-        except InvalidRequest as e:
-            if self._client.transport.level > 0 or not reasons.unknown_field(e.message, "pool"):
-                raise
-            raise InvalidRequest("reuse=True needs a control plane of release 0.5.0 or later",
-                                 "upgrade it, or remove reuse=True", "invalid") from None
-
     def _upload_through_outages(self, blobs: list[Blob]) -> Exception | None:
         """Returns why some content cannot be uploaded, or None. A full disk is a refusal, because it may never have room."""
         def once() -> Exception | None:
@@ -353,7 +344,7 @@ class JobPool(Executor):
         ready = [i for i, error in enumerate(errors) if not error]
         try:
             jobs: list[tuple[str | None, dict[str, Any]]] = [(batch[i][0]._job.id, batch[i][1]) for i in ready]
-            results = self._client.transport.repeat(lambda: self._submit_all(jobs), float("inf")) if jobs else []
+            results = self._client.transport.repeat(lambda: self._client._submit_all(jobs, []), float("inf")) if jobs else []
             for i, result in zip(ready, results):
                 errors[i] = error_of(**{"hint": "", **result["error"]}) if result.get("error") else None
         except Exception as e:  # it belongs to the callers

@@ -41,8 +41,3 @@ def queue_full(hint: str) -> bool:
 def other_python(stderr: str) -> str:
     """Returns the worker's version of Python if a pool's runner has refused it, or else an empty string."""
     return stderr.strip().rpartition(" is ")[2] if "the pool runs" in stderr else ""
-
-
-def unknown_field(message: str, name: str) -> bool:
-    """Reports whether a control plane of API level 0 has refused a JSON field whose path ends with this name."""
-    return f"{name}: there is no such field" in message

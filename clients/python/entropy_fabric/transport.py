@@ -8,7 +8,6 @@ import logging
 import os
 import queue
 import random
-import re
 import socket
 import ssl
 import threading
@@ -16,14 +15,15 @@ import time
 from typing import IO, Any, Callable, Dict, Iterator, List, Mapping, Optional, Union
 from urllib.parse import quote, urlencode, urlsplit
 
-from . import attempt, compress, reasons
-from .errors import EntropyError, InvalidRequest, OutcomeUnknown, Unavailable, error_of
+from . import attempt, compress
+from .errors import EntropyError, InvalidRequest, NotFound, OutcomeUnknown, Unavailable, error_of
 from .servers import Servers
 from .settings import Settings, on_loopback
 from .values import plain
 
 log = logging.getLogger("entropy_fabric")
 
+LEVEL = 2  # core.Level of this release
 REQUEST_TIMEOUT = 30.0  # seconds that a call may take that neither waits nor moves files
 STALL_TIMEOUT = 120.0  # seconds that a transfer may make no progress
 MAX_WAIT = 60.0  # seconds that one call may ask the server to wait
@@ -31,6 +31,9 @@ FIRST_CONTACT = 5.0  # seconds that a control plane which never answered is trie
 PAUSES = 0.1, 3.0  # seconds before the first repetition, and at most
 LOCATE = 5.0, 0.25  # seconds to wait for the first of several servers, and then for the others
 KEEP_IDLE = 16  # connections
+
+_IDENTITY = {"User-Agent": "entropy-python", "Entropy-Api-Level": str(LEVEL)}
+_UPGRADE = "the control plane runs an older release than this client, which may be the cause; upgrade the control plane"
 
 
 class _Connection(http.client.HTTPConnection):
@@ -69,7 +72,6 @@ class Transport:
         self._owner = os.getpid()  # of the idle connections
         self._epoch = 0  # the highest that was seen
         self._met = False  # whether the control plane has ever answered
-        self.level = 0  # the API level in the last response
         self.compresses = False  # whether the last response showed that compression pays
         self.configure(settings)
 
@@ -109,16 +111,7 @@ class Transport:
                 raise OutcomeUnknown("cannot parse the response from %s to %s %s" % (self.server, method, path),
                                      "check that the client and the control plane run compatible releases", "unknown") from None
 
-        while True:
-            try:
-                return self.repeat(once, patience)
-            except InvalidRequest as e:  # an older control plane takes a project only without its modification times or commit
-                unknown = [name for name in ("times", "git_describe") if reasons.unknown_field(e.message, "." + name)]
-                if data is None or self.level > 0 or not unknown:
-                    raise
-                data, dropped = re.subn(rb'("tree": "\w{64}"[^{}]*), "%s": "[^"]*"' % unknown[0].encode(), rb"\1", data)
-                if not dropped:
-                    raise
+        return self.repeat(once, patience)
 
     def repeat(self, once: Callable[[], Any], patience: Optional[float] = None, progress: Callable[[], int] = lambda: 0) -> Any:
         """Calls once, and again while the control plane is away. A try that raises progress resets the time limit."""
@@ -186,7 +179,7 @@ class Transport:
         """Asks a server for its epoch, without the credential; 0 when it gives none."""
         connection = _Connection(self._settings, server)
         try:
-            connection.request("GET", connection.prefix + "/healthz")
+            connection.request("GET", connection.prefix + "/healthz", headers=_IDENTITY)
             with connection.getresponse() as response:
                 return int(response.getheader("Entropy-Epoch") or 0)
         except (OSError, http.client.HTTPException, ValueError, EntropyError):
@@ -198,7 +191,7 @@ class Transport:
               headers: Optional[Mapping[str, str]], timeout: float) -> "Answer":
         if query:
             target += "?" + urlencode([(k, v) for k, v in query.items() if v not in (None, "")], doseq=True)
-        head: Dict[str, str] = {"Authorization": "Bearer " + self._settings.ticket.secret, "User-Agent": "entropy-python", **(headers or {})}
+        head: Dict[str, str] = {"Authorization": "Bearer " + self._settings.ticket.secret, **_IDENTITY, **(headers or {})}
         if ((method == "POST" and target == "/v1/jobs") or target.startswith("/v1/resolve?")) and attempt.name():
             head["Entropy-Parent"] = attempt.name()
         if self._epoch:
@@ -228,7 +221,7 @@ class Transport:
                     self._located = False
                 raise
             try:
-                self._check(answer, method)
+                self._check(answer, method, target)
             except BaseException:
                 answer.close()
                 raise
@@ -263,7 +256,7 @@ class Transport:
 
     __del__ = close
 
-    def _check(self, answer: "Answer", method: str) -> None:
+    def _check(self, answer: "Answer", method: str, target: str) -> None:
         """Raises what an answer means that is not a good one of this control plane."""
         response = answer.response
         if not response.getheader("Entropy-Api"):
@@ -280,7 +273,6 @@ class Transport:
         if epoch and epoch < self._epoch:
             raise Unavailable("the control plane at %s was superseded by a promoted or restored one" % self.server, "set ENTROPY_SERVER to the newer one", "unavailable")
         self._epoch, self._met = max(epoch, self._epoch), True
-        self.level = int(response.getheader("Entropy-Api-Level") or 0)
         if response.status < 300:
             return
         try:
@@ -288,7 +280,22 @@ class Transport:
             error = error_of(problem["code"], problem["detail"], problem.get("hint", ""))
         except (ValueError, KeyError, TypeError):
             error = EntropyError("the control plane answered %d" % response.status, "see its log")
+        older = int(response.getheader("Entropy-Api-Level") or 0) < LEVEL
+        if older and (error.code == "invalid" or isinstance(error, NotFound) and self._lacks_route(target)):
+            error = error_of(error.code, error.message, "; ".join(filter(None, [error.hint, _UPGRADE])))
         raise error
+
+    def _lacks_route(self, target: str) -> bool:
+        """Tells an unknown route from a missing job or other object. A control plane answers OPTIONS with 405 for a known path."""
+        connection = _Connection(self._settings, self.server)
+        try:
+            connection.request("OPTIONS", connection.prefix + target, headers=_IDENTITY)
+            with connection.getresponse() as response:
+                return response.status == 404
+        except (OSError, http.client.HTTPException, EntropyError):
+            return False
+        finally:
+            connection.close()
 
     def _explain(self, e: Exception, sent: bool, changes: bool) -> EntropyError:
         """Says in words what stopped a request. With changes, one that was sent may have been carried out."""

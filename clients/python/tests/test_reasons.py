@@ -27,7 +27,3 @@ class Reasons(unittest.TestCase):
         self.assertFalse(reasons.output_not_stored(note, "stdout"))
         self.assertFalse(reasons.output_waits(note))
         self.assertTrue(reasons.output_waits("its latest output or checkpoint waits on worker w1"))
-
-    def test_refusals_of_older_control_planes(self) -> None:
-        self.assertTrue(reasons.unknown_field("spec.project.times: there is no such field", ".times"))
-        self.assertFalse(reasons.unknown_field("spec.pool: there is no such field", ".times"))
