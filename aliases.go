@@ -275,7 +275,7 @@ type BulkReply = jobs.BulkReply
 //
 //		// Search selects jobs that match all of its words, ignoring case. A word matches if it equals the job number, or
 //		// occurs in the ID, name, command, handler, image, queue, tenant, a KEY=VALUE label, a dependency's ID or the
-//		// worker's name. With Search or User, control planes before 0.5.0 may return a short or empty page that has Next.
+//		// worker's name.
 //		Search string
 //		Limit  int    // jobs per page; 0 means 100, at most MaxBatch
 //		Cursor string // Next from the previous page
@@ -290,7 +290,7 @@ type BulkReply = jobs.BulkReply
 //		// Array, it lists each member's retry in place of the member. Only the HTTP client supports it.
 //		Collapse bool
 //		// Group, with Collapse, also lists the calls of a pool and the actors of a kind as one job each; see JobPage.Groups.
-//		// It has no effect if the filter has a number, or the label of a pool or kind. An older control plane ignores it.
+//		// It has no effect if the filter has a number, or the label of a pool or kind.
 //		Group bool
 //	}
 //
@@ -324,7 +324,7 @@ type Explanation = jobs.Explanation
 // See [jobs.Here].
 type Here = jobs.Here
 
-// JobSpec describes a job to run. Only an Editor changes it later. Either Command or Handler is set, except that a job
+// JobSpec describes a job to run. Only an edit changes it later. Either Command or Handler is set, except that a job
 // with an Image may omit the command.
 //
 //	type JobSpec struct {
@@ -874,6 +874,8 @@ const RemediesSuggest = service.RemediesSuggest
 //		// error and creates nothing. Jobs may depend on others in the same call. The error is CodeInvalid for a dependency
 //		// cycle, CodeNotFound for an unknown dependency, and CodeTooLarge if MaxLargeArray or MaxGroup is exceeded.
 //		Submit(ctx context.Context, subs []Submission) ([]SubmitResult, error)
+//		// CheckSubmit is a dry run of Submit: it creates nothing, and fails if any job would be refused. Inputs need not be uploaded.
+//		CheckSubmit(ctx context.Context, subs []Submission) ([]SubmitResult, error)
 //		// Job returns a job, or CodeNotFound.
 //		Job(ctx context.Context, id JobID) (*Job, error)
 //		// Jobs lists jobs, newest first, in the form of Job.Summary.
@@ -892,6 +894,14 @@ const RemediesSuggest = service.RemediesSuggest
 //		Release(ctx context.Context, id JobID, op Operation) (*Job, error)
 //		// Prioritize changes a job's priority. It returns CodeInvalid, CodeNotFound, or CodeConflict if the job has ended.
 //		Prioritize(ctx context.Context, id JobID, priority int, op Operation) (*Job, error)
+//		// Requeue stops a running job and queues it again under the same ID and number, without counting a failure. It
+//		// returns before the job has stopped. The error is CodeConflict if the job is not running, is being canceled or has
+//		// Retry.NoRetry, and CodeNotFound if it does not exist or is an array.
+//		Requeue(ctx context.Context, id JobID, op Operation) (*Job, error)
+//		// Edit changes a job, or the unfinished members and retries of an array. Attempts that start after it returns use the
+//		// new spec. A running attempt gets only the new RunTimeout; see jobs.EditResult. The error is CodeConflict if the job has
+//		// ended, and CodeForbidden unless the caller is its owner or an admin. A refused edit changes nothing.
+//		Edit(ctx context.Context, id JobID, r EditRequest) (jobs.EditResult, error)
 //		// Bulk applies one verb to the selected jobs, one page per call. Repeat the call with Next as the filter's cursor
 //		// until Next is empty. Each job has its own result. An invalid BulkRequest returns CodeInvalid.
 //		Bulk(ctx context.Context, r BulkRequest) (BulkReply, error)
@@ -911,9 +921,16 @@ const RemediesSuggest = service.RemediesSuggest
 //		// ArchiveArtifacts returns the selected artifacts, in order, as a tar archive that the caller must close. It returns
 //		// CodeNotFound for an unknown job or artifact name.
 //		ArchiveArtifacts(ctx context.Context, q ArtifactQuery) (io.ReadCloser, error)
+//		// ArchiveCheckpoint returns a checkpoint, identified by the SHA-256 of its manifest, as a tar archive that the
+//		// caller must close. It returns CodeNotFound if there is no such checkpoint. Reading fails if the checkpoint is
+//		// damaged, or if newer ones replace it meanwhile.
+//		ArchiveCheckpoint(ctx context.Context, id JobID, manifest string) (io.ReadCloser, error)
 //		// PutBlob stores a content-addressed input and returns once it is durable. It is idempotent. It returns CodeInvalid
 //		// on a hash mismatch.
 //		PutBlob(ctx context.Context, sha256 string, size int64, r io.Reader) error
+//		// ResumeBlob continues an upload at offset and returns the total number of bytes received. If offset equals size,
+//		// it only reports that number. The blob is stored once complete. It returns CodeInvalid on a hash mismatch.
+//		ResumeBlob(ctx context.Context, sha256 string, size, offset int64, r io.Reader) (int64, error)
 //		// HasBlobs returns the hashes that are not stored.
 //		HasBlobs(ctx context.Context, sha256 []string) (missing []string, err error)
 //		// Workers lists every known worker by name.
@@ -927,6 +944,7 @@ const RemediesSuggest = service.RemediesSuggest
 //		SetPolicy(ctx context.Context, p Policy, op Operation) (Policy, error)
 //		// Explain reports why a job is in its current state and how to unblock it, or returns CodeNotFound.
 //		Explain(ctx context.Context, id JobID) (Explanation, error)
+//		jobs.ActorService
 //		ScheduleService
 //		ActionService
 //		// Status returns a summary of the control plane's state.

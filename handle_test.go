@@ -32,6 +32,10 @@ func (s *scripted) Submit(_ context.Context, subs []entropy.Submission) ([]entro
 	return []entropy.SubmitResult{{ID: subs[0].ID, Created: true}}, nil
 }
 
+func (*scripted) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error) {
+	return &entropy.Job{ID: id}, nil
+}
+
 func (s *scripted) Wait(context.Context, []entropy.JobID, time.Duration) ([]*entropy.Job, error) {
 	return s.wait()
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/entropytest"
 	"github.com/entropy-fabric/entropy/internal/testing/await"

@@ -2,7 +2,6 @@ package fabric
 
 import (
 	"github.com/entropy-fabric/entropy/actors"
-	"github.com/entropy-fabric/entropy/persistence/artifact"
 )
 
 // The actors fall back silently if the journal lacks this optional interface.

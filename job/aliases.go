@@ -90,7 +90,7 @@ type Job = entropy.Job
 //	go doc api/jobs.RetryPolicy
 type Retry = entropy.RetryPolicy
 
-// Spec describes a job to run. Only an Editor changes it later. Either Command or Handler is set, except that a job
+// Spec describes a job to run. Only an edit changes it later. Either Command or Handler is set, except that a job
 // with an Image may omit the command.
 //
 //	type Spec struct {

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 	"github.com/entropy-fabric/entropy/internal/retry"

@@ -2,6 +2,7 @@
 package python
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/executor/executortest"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
@@ -61,6 +63,13 @@ func TestTheTestedVersionsAreTheSupportedOnes(t *testing.T) {
 	}
 }
 
+func TestLevelEqualsGos(t *testing.T) {
+	text, err := os.ReadFile("entropy_fabric/transport.py")
+	if want := fmt.Sprintf("\nLEVEL = %d ", core.Level); err != nil || !strings.Contains(string(text), want) {
+		t.Errorf("transport.py lacks %q: %v", want, err)
+	}
+}
+
 // onEachVersion runs a test with the interpreter of each of versions.
 func onEachVersion(t *testing.T, test func(t *testing.T, python string)) {
 	t.Helper()
@@ -73,8 +82,8 @@ func onEachVersion(t *testing.T, test func(t *testing.T, python string)) {
 	}
 }
 
-// install installs the package in the directory source into a fresh virtual environment, and returns its Python.
-func install(t *testing.T, python, source string, venvFlags ...string) string {
+// install installs the package into a fresh virtual environment, and returns its Python.
+func install(t *testing.T, python string, venvFlags ...string) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := exec.Command(python, "-c", "import ensurepip, venv").Run(); err != nil {
@@ -82,7 +91,7 @@ func install(t *testing.T, python, source string, venvFlags ...string) string {
 	}
 	run(t, exec.Command(python, append([]string{"-m", "venv", dir}, venvFlags...)...))
 	python = filepath.Join(dir, "bin", "python")
-	pip := exec.Command(python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-index", source)
+	pip := exec.Command(python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-index", ".")
 	run(t, pip)
 	return python
 }
@@ -98,15 +107,15 @@ func run(t *testing.T, c *exec.Cmd) {
 func TestInstalled(t *testing.T) {
 	t.Parallel()
 	onEachVersion(t, func(t *testing.T, python string) {
-		testInstalled(t, install(t, python, ".", "--system-site-packages", "--without-pip"), ".") // the base has pip and cloudpickle
+		testInstalled(t, install(t, python, "--system-site-packages", "--without-pip")) // the base has pip and cloudpickle
 	})
 }
 
-// testInstalled runs the tests in the directory source with python's installed package, against this checkout's server.
-func testInstalled(t *testing.T, python, source string) {
+// testInstalled runs the tests with python's installed package, against this checkout's server.
+func testInstalled(t *testing.T, python string) {
 	t.Helper()
 	tests := exec.CommandContext(await.Context(t, 3*time.Minute), python, "-B", "-m", "unittest", "discover", "-s", "tests")
-	tests.Dir, tests.Env = source, append(os.Environ(), program.Variable+"="+program.Entropy(t), "ENTROPY_TEST_INSTALLED=1")
+	tests.Env = append(os.Environ(), program.Variable+"="+program.Entropy(t), "ENTROPY_TEST_INSTALLED=1")
 	tests.Env = append(tests.Env, "PATH="+filepath.Dir(python)+":"+os.Getenv("PATH")) // jobs run the same python3
 	run(t, tests)
 }

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
 
@@ -34,7 +33,7 @@ func keyedBody(op operation) string {
 
 func keyWorld(t *testing.T) *world {
 	m := entropytest.NewMemory()
-	return newWorld(t, m, m)
+	return newWorld(t, m, m, nil)
 }
 
 func (w *world) keyed(path, key, body string) request {

@@ -20,6 +20,8 @@ import (
 
 // recorder implements Service and WorkerService. It records its arguments and returns values with every field set.
 type recorder struct {
+	entropy.Service // nil, for the methods that have tests of their own
+
 	got  []any
 	fill func(v any)
 }

@@ -57,6 +57,10 @@ func (f *fakeTokens) Rotate(_ context.Context, id string, r auth.TokenRotation) 
 	return auth.CreatedToken{TokenInfo: auth.TokenInfo{ID: id}, Token: "ent1.c.-.s2"}, nil
 }
 
+func (f *fakeTokens) RemoveWorker(ctx context.Context, id entropy.WorkerID) (auth.RevokedWorker, error) {
+	return f.RevokeWorker(ctx, id)
+}
+
 func (f *fakeTokens) RevokeWorker(_ context.Context, id entropy.WorkerID) (auth.RevokedWorker, error) {
 	f.note(id)
 	return auth.RevokedWorker{WorkerID: id}, nil

@@ -3,7 +3,6 @@ package api_test
 import (
 	"bytes"
 	"io"
-	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
@@ -39,23 +38,15 @@ func TestCompressedUploads(t *testing.T) {
 	put(stream, "100000", 204, "")
 }
 
-// proves that a client compresses only for a control plane that takes it, and survives a rollback to one that does not.
+// proves that a client compresses once the control plane has announced that it accepts compression.
 func TestCompressionIsNegotiated(t *testing.T) {
 	w, _ := memoryWorld(t)
 	target, _ := url.Parse(w.url)
-	var older, compressed atomic.Bool
+	var compressed atomic.Bool
 	proxy := httptest.NewServer(&httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.SetURL(target)
-			if compressed.Store(r.In.Header.Get("Content-Encoding") != ""); older.Load() && compressed.Load() {
-				r.Out.Header.Set("Content-Encoding", "unknown")
-			}
-		},
-		ModifyResponse: func(r *http.Response) error {
-			if older.Load() {
-				r.Header.Del("Accept-Encoding")
-			}
-			return nil
+			compressed.Store(r.In.Header.Get("Content-Encoding") != "")
 		},
 	})
 	defer proxy.Close()
@@ -63,14 +54,10 @@ func TestCompressionIsNegotiated(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, step := range []struct {
-		older, compressed bool
-		code              entropy.Code
-	}{{false, false, ""}, {false, true, ""}, {true, true, entropy.CodeUnavailable}, {true, false, ""}} {
-		older.Store(step.older)
+	for i, want := range []bool{false, true} {
 		content := strings.Repeat("text", 25_000+i)
 		err := c.PutBlob(t.Context(), tree.Sum([]byte(content)), int64(len(content)), strings.NewReader(content))
-		if entropy.ErrorCode(err) != step.code || compressed.Load() != step.compressed {
+		if err != nil || compressed.Load() != want {
 			t.Errorf("upload %d: compressed is %t, %v", i, compressed.Load(), err)
 		}
 	}

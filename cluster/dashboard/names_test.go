@@ -17,5 +17,5 @@ func TestNamesInTheConsole(t *testing.T) {
 	script.Dir = tools(t)
 	script.Env = append(script.Environ(), "CHROMIUM="+testenv.Program(t, "chromium", "chromium-browser", "google-chrome"),
 		"PATIENCE="+strconv.FormatInt(await.Within(time.Minute).Milliseconds(), 10))
-	namecases.Start(t, "").Exercise(namecases.Program(t, script))
+	namecases.Start(t).Exercise(namecases.Program(t, script))
 }

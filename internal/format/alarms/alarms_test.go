@@ -12,8 +12,8 @@ func TestAddKeepsBothLists(t *testing.T) {
 	var st entropy.Status
 	all := []service.Alarm{New(SinkBehind, "bus", "%d behind", 3), {Kind: Bus, Text: "it is down", Hint: "start it"}}
 	Add(&st, all...)
-	if !slices.Equal(st.Alarms, []string{"3 behind", "it is down; start it"}) || !slices.Equal(Of(&st), all) {
-		t.Errorf("lines %q, alarms %+v", st.Alarms, Of(&st))
+	if !slices.Equal(st.Alarms, []string{"3 behind", "it is down; start it"}) || !slices.Equal(st.AlarmDetails, all) {
+		t.Errorf("lines %q, alarms %+v", st.Alarms, st.AlarmDetails)
 	}
 }
 

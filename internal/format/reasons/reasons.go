@@ -109,14 +109,8 @@ func NoLevel(client any) bool {
 	return level == 0
 }
 
-// UnknownRoute is the refusal of a route.
-var UnknownRoute = prefix("unknown route ", "there is no route ")
-
 // UnknownField is the refusal of a JSON field whose path ends with this name.
 func UnknownField(name string) Reason { return anywhere(name + ": there is no such field") }
-
-// UnknownParameter is the refusal of a query parameter.
-func UnknownParameter(name string) Reason { return anywhere(fmt.Sprintf("unknown parameter %q", name)) }
 
 // A Reason is what some released texts mean.
 type Reason struct {

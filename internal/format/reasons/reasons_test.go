@@ -82,16 +82,8 @@ var released = []struct {
 
 	{InARow.In, "actors/analyzer", "3 {long runs in a row since} 10:00"},
 	{InARow.In, "actors/analyzer", "3 {cases in a row since} 10:00 have waited"},
-	{ClockUnsettled.In, "actors/clock", "{the wall clock }jumped: no schedule, not_before or deadline acts"},
-	{ClickHouseDown.In, "fabric/internal/analysis", "{ClickHouse has accepted} no events since 10:00"},
-	{PeerAlarm().MatchString, "", "worker w1 is slow for tenant a: its jobs take twice as long"},
-	{Restriction().MatchString, "", "worker w1 is failing for tenant a: 3 jobs failed; next trial in 5m"},
-	{Restriction().MatchString, "", "worker w1 is failing for tenant a: 3 jobs failed; on probation, 2 more must end well"},
 
-	{UnknownRoute.In, "", `there is no route "/v1/jobs/a/edit"`},
-	{UnknownRoute.In, "cluster/api", `{unknown route }"/v1/jobs/a/edit"`},
 	{UnknownField("origin").In, "internal/format/strictjson", "origin: {there is no such field}"},
-	{UnknownParameter("dry_run").In, "cluster/api", `{unknown parameter }"dry_run"`},
 
 	// Only the Python client or the console looks for these.
 	{nil, "actors/worker/internal/undeclared", "to keep files, {use --here or --artifact}"},
@@ -147,7 +139,6 @@ func TestSimilarTextsAreNotRecognized(t *testing.T) {
 		"w1 cannot use the job's account: no UID":    NoHome,
 		"standard output was not stored completely":  StderrNotStored,
 		"devices: there is no such field":            UnknownField("origin"),
-		"job a/edit not found":                       UnknownRoute,
 	} {
 		if _, _, found := r.Cut(message); found || r.In(message) {
 			t.Errorf("%q is taken for %q", message, r)

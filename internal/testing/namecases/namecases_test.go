@@ -17,7 +17,6 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/shell"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
-	"github.com/entropy-fabric/entropy/internal/testing/program"
 )
 
 func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }

@@ -38,8 +38,7 @@ func (h *handlers) evacuate(ctx context.Context, t *executor.Task) (any, error) 
 	send := func(ctx context.Context) (entropy.WorkerInfo, error) {
 		return h.Service.SetWorker(ctx, id, jobs.WorkerEvacuate, order)
 	}
-	_, err = send(ctx)
-	if err != nil {
+	if _, err := send(ctx); err != nil {
 		return nil, fmt.Errorf("worker %s: %w", id, err)
 	}
 	t.Progress(10, "waiting until the jobs have left worker "+string(id))

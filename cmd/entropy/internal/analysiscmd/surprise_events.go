@@ -13,7 +13,6 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
-	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
 	"github.com/entropy-fabric/entropy/internal/analysis/openrows"

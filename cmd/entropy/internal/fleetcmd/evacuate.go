@@ -47,7 +47,7 @@ func evacuateCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		id, op := entropy.WorkerID(args[0]), entropy.Operation{ID: entropy.NewID(), Reason: reason, Within: entropy.Duration(within)}
-		info, err := cli.Patiently(ctx, a, func() (entropy.WorkerInfo, error) { return service.SetWorker(ctx, id, jobs.WorkerEvacuate, op) })
+		_, err = cli.Patiently(ctx, a, func() (entropy.WorkerInfo, error) { return service.SetWorker(ctx, id, jobs.WorkerEvacuate, op) })
 		if err != nil {
 			return err
 		}

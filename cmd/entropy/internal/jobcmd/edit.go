@@ -2,7 +2,6 @@ package jobcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/format/human"
-	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
 const editLong = `Change an unfinished job, or the unfinished members and retries of an array. The job keeps

@@ -1,7 +1,6 @@
 package jobcmd
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strconv"
