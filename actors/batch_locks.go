@@ -9,24 +9,12 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
-	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// outdatedForBatch reports whether a worker runs sbatch jobs but is too old to take their directory locks. Those locks
-// keep a new attempt from running in a shared directory while a lost one is still running there.
-func (s *System) outdatedForBatch(id entropy.WorkerID) bool {
-	w, _ := s.registry.Info(id)
-	return w.Labels[jobs.LabelBatch] != "" && w.Labels[slurm.LabelLocks] == ""
-}
-
-// explainBatch adds to x any problem that a worker reported with a batch job's directory, and a warning if the
-// job's worker is outdated.
+// explainBatch adds to x any problem that a worker reported with a batch job's directory.
 func (s *System) explainBatch(j *entropy.Job, x *entropy.Explanation) {
 	if !dirid.ModeOf(&j.Spec).UsesSubmitDir() || len(j.Attempts) == 0 {
 		return
-	}
-	if w := j.LastAttempt().WorkerID; s.outdatedForBatch(w) {
-		x.Notes = append(x.Notes, slurm.OutdatedWarning(string(w)))
 	}
 	switch _, last := j.Refusals(); {
 	case last == nil || j.State == entropy.Running || j.State.Terminal():

@@ -8,7 +8,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
-	"github.com/entropy-fabric/entropy/actors/internal/timelimits"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
@@ -54,7 +53,7 @@ func (s *System) awaitLimits(ctx context.Context, edited []*entropy.Job) (proble
 			if j, err = s.cfg.Journal.Job(ctx, id); err != nil {
 				return false, err
 			}
-			return !slices.ContainsFunc(j.PendingLimits(), func(l jobs.TimeLimit) bool { return s.changesLimits(j.Holder(l.AssignmentID)) }), nil
+			return len(j.PendingLimits()) == 0, nil
 		}, bell.JobKey(id))
 		if err != nil {
 			return nil, err
@@ -67,18 +66,9 @@ func (s *System) awaitLimits(ctx context.Context, edited []*entropy.Job) (proble
 	return problems, nil
 }
 
-func (s *System) changesLimits(w entropy.WorkerID) bool {
-	info, _ := s.registry.Info(w)
-	return info.Labels[timelimits.Label] != ""
-}
-
 func (s *System) limitProblems(j *entropy.Job, assignment entropy.AssignmentID) (problems []string) {
 	for _, l := range j.PendingLimits() {
-		w, why := j.Holder(l.AssignmentID), "has not confirmed it yet, and gets it as soon as possible"
-		if !s.changesLimits(w) {
-			why = "or its supervisor is of an earlier release, which cannot change a running attempt's limit"
-		}
-		problems = append(problems, limitProblem(j, w, why))
+		problems = append(problems, limitProblem(j, j.Holder(l.AssignmentID), "has not confirmed it yet, and gets it as soon as possible"))
 	}
 	i := slices.IndexFunc(j.Attempts, func(t entropy.Attempt) bool { return t.AssignmentID == assignment })
 	if i < 0 || len(problems) > 0 {

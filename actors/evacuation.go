@@ -19,7 +19,7 @@ func powerAlarms(w *entropy.WorkerInfo) (all []service.Alarm) {
 		return nil
 	}
 	reason, report := w.EvacuationReason(), w.Evacuation
-	switch done := report != nil && report.Done || report == nil && w.Running+w.Spooled == 0; { // an older worker sends no report
+	switch done := report != nil && report.Done || report == nil && w.Running+w.Spooled == 0; { // no heartbeat may have reported it yet
 	case reason == "":
 	case !done:
 		all = append(all, alarms.New(alarms.Evacuating, string(w.ID), "worker %s is being evacuated: %s", w.ID, reason))

@@ -9,7 +9,6 @@ import (
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/tunnel"
 )
 
 // openExec admits and records a command beside a running job, and returns the tunnel to it.
@@ -43,9 +42,8 @@ func (s *System) checkExec(j *entropy.Job) error {
 	switch w, ok := s.registry.Info(j.Lease.WorkerID); {
 	case !ok:
 		return entropy.Errorf(entropy.CodeUnavailable, "worker %s is not connected", j.Lease.WorkerID)
-	case w.Labels[tunnel.LabelExec] == "": // it would take the order for a request to attach to the job's console
-		return entropy.Errorf(entropy.CodeInvalid, "worker %s or its supervisor is older than 0.5.0, and cannot run commands in a job", w.ID).
-			WithHint("upgrade the worker; its supervisor is replaced when its running jobs have finished")
+	case w.TooOld():
+		return errTooOld(w.ID, "run a command beside a job")
 	}
 	return nil
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 )
 
 // jobPort connects the scheduler and the sessions with the job actors, so that their packages need not import
@@ -136,11 +135,9 @@ func (p *jobPort) preview(ctx context.Context, w entropy.WorkerID, marks []plann
 		questions[i] = p.s.jobs.Ask(ctx, string(m.ID), &job.Preview{Assign: jobs.Assign{AssignmentID: m.Assignment, WorkerID: w,
 			TTL: p.s.cfg.LeaseTTL, Resources: m.Resources}})
 	}
-	info, _ := p.s.registry.Info(w)
-	losesDirectory := info.Labels[uidrange.ModeLabel] == "" // release 0.5.0 starts a prefetched --here job in an empty directory
 	for _, q := range questions {
 		v, _ := q.Await(ctx) // any error surfaces again when the job is assigned
-		if a, ok := v.(*jobs.Assignment); ok && (a.Spec.Here == nil || !losesDirectory) {
+		if a, ok := v.(*jobs.Assignment); ok {
 			a.AckTimeout = entropy.Duration(planner.EarmarkTTL)
 			ahead = append(ahead, *a)
 		}

@@ -104,7 +104,6 @@ func TestKindAloneMakesNamedActors(t *testing.T) {
 func TestKindDeployRestartsRetryingActors(t *testing.T) {
 	inKindLab(t, func(l kindLab) {
 		id, w := l.account("ann"), l.worker("w1")
-		w.reg.Labels = map[string]string{jobs.LabelActors: "yes", jobs.LabelSecrets: "yes"}
 		w.register()
 		w.complete(w.run(), jobs.OutcomeFailed)
 		before := l.journal.Position()

@@ -26,9 +26,8 @@ const (
 // job needs a lease that outlasts a crash of the control plane. If there is a standby, a job that must not run twice
 // needs one that outlasts a failover.
 //
-// If Config.LeaseTTL is below the default, leases are not lengthened to outageLeaseTTL. Workers of earlier releases
-// renew every lease by Config.LeaseTTL but derive the grace period from the job's own lease, so they would stop healthy
-// jobs.
+// If Config.LeaseTTL is below the default, the operator wants losses to be noticed early, so leases are not lengthened
+// to outageLeaseTTL.
 func (s *System) minLeaseTTL(spec *entropy.JobSpec) (ttl time.Duration) {
 	var long time.Duration
 	if s.cfg.LeaseTTL >= DefaultLeaseTTL {

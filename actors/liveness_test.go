@@ -165,7 +165,6 @@ func TestTunnelWakesARestingWorker(t *testing.T) {
 	inLab(t, func(l *lab) {
 		id := l.submit(entropy.JobSpec{})
 		w := l.worker("w1")
-		w.reg.Labels = map[string]string{jobs.LabelConsole: "yes"}
 		w.register()
 		w.complete(w.run(), jobs.OutcomeSucceeded)
 		began := time.Now()

@@ -17,7 +17,6 @@ func (l *lab) crew(spec entropy.JobSpec) (id entropy.JobID, nodes [2]*node) {
 	got := make(chan []jobs.Assignment)
 	for i, name := range []string{"w1", "w2"} {
 		n := l.worker(name)
-		n.reg.Labels = map[string]string{jobs.LabelNodes: "yes"}
 		n.register()
 		nodes[i] = n
 		go func() { got <- n.claim(1) }()

@@ -34,7 +34,6 @@ func (s *System) ProbeDirectory(ctx context.Context, p jobs.DirectoryProbe) (job
 		return report, entropy.Errorf(entropy.CodeInvalid, "needs has %d alternatives, at most %d are allowed", len(p.Needs), jobs.MaxAlternatives)
 	}
 	workers := s.toProbe(&p)
-	report.Outdated = slices.DeleteFunc(slices.Sorted(slices.Values(workers)), func(w entropy.WorkerID) bool { return !s.outdatedForBatch(w) })
 	if p.Dir.Inode == 0 { // without an inode, workers cannot tell whether they see the same directory
 		return report, nil
 	}
@@ -101,7 +100,7 @@ func (s *System) probe(ctx context.Context, w entropy.WorkerID, p *jobs.Director
 		return nil
 	}
 	if answer.Problem != "" {
-		_ = in.Decode(&answer.Temporary) // workers of earlier releases send only the problem
+		_ = in.Decode(&answer.Temporary) // without it, the problem counts as permanent
 	}
 	return answer
 }

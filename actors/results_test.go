@@ -12,7 +12,6 @@ func TestResultsStayInTheirTenant(t *testing.T) {
 	for tenant, want := range map[string]entropy.Code{"alice": "", "bob": entropy.CodeInvalid} {
 		inLab(t, func(l *lab) {
 			w := l.worker("w")
-			w.reg.Labels = map[string]string{jobs.LabelTrees: "yes"}
 			w.register()
 			source := l.submit(entropy.JobSpec{Tenant: "alice"})
 			w.end(0)

@@ -17,7 +17,7 @@ import (
 // actorWorker is a worker that can run actors.
 func (l *lab) actorWorker(slots int) *node {
 	n := l.worker("w")
-	n.reg.Labels, n.reg.Slots = map[string]string{jobs.LabelActors: "yes"}, slots
+	n.reg.Labels, n.reg.Slots = map[string]string{}, slots
 	n.register()
 	return n
 }

@@ -34,9 +34,8 @@ func (s *System) OpenTunnel(ctx context.Context, r jobs.TunnelRequest) (io.ReadW
 	if err != nil {
 		return nil, err
 	}
-	if w, ok := s.registry.Info(t.WorkerID); ok && w.Labels[jobs.LabelConsole] == "" && !s.tunnels.Polled(t.WorkerID) {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "worker %s runs release %s, which does not support tunnels", t.WorkerID, w.AgentVersion).
-			WithHint("upgrade the worker; its jobs keep running during the upgrade")
+	if w, ok := s.registry.Info(t.WorkerID); ok && !w.RunsCommands() {
+		return nil, entropy.Errorf(entropy.CodeInvalid, "worker %s runs only Go handlers, and opens no tunnels", t.WorkerID)
 	}
 	if t.End != "" { // the worker may be dormant by now; wake it by ending its long poll for jobs
 		s.scheduler.Tell(scheduler.Withdraw{Worker: t.WorkerID})
@@ -150,8 +149,8 @@ func (s *System) deliversSignals(j *entropy.Job) error {
 	if j.Lease == nil {
 		return nil
 	}
-	if w, ok := s.registry.Info(j.Lease.WorkerID); ok && w.Labels[jobs.LabelActors] == "" {
-		return entropy.Errorf(entropy.CodeInvalid, "worker %s cannot deliver signals until it is upgraded and its running jobs have finished", w.ID)
+	if w, ok := s.registry.Info(j.Lease.WorkerID); ok && w.TooOld() {
+		return errTooOld(w.ID, "deliver signals")
 	}
 	return nil
 }

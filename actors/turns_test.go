@@ -343,21 +343,14 @@ func TestReuseIsRefusedWhereItCannotWork(t *testing.T) {
 	})
 }
 
-func TestAReusedActorNeedsANewWorkerAndSleepsBeforeItsTimeout(t *testing.T) {
+func TestAReusedActorSleepsBeforeItsTimeout(t *testing.T) {
 	inTurnLab(t, 1, func(l *lab, w *node) {
-		w.reg.Labels[jobs.LabelPools] = "yes" // like release 0.5.0
-		w.register()
 		l.wantCode(l.sys.DefineKind(context.Background(), "k", reusing("p")), "")
 		id := l.tellNamed("a", "1", "2", "3")
 		synctest.Wait()
-		if why, err := l.sys.Explain(context.Background(), id); !strings.Contains(fmt.Sprint(why), "supports kinds with reuse=True") {
-			t.Errorf("%+v, %v", why, err)
-		}
 		if j := l.want(id, entropy.Pending); j.Grantable() || j.Spec.RunTimeout.D() != time.Minute {
 			t.Errorf("grantable: %t, run timeout %s", j.Grantable(), j.Spec.RunTimeout)
 		}
-		w.reg.Labels = map[string]string{jobs.LabelActors: "yes", jobs.LabelPools: "yes", jobs.LabelReuse: "yes"}
-		w.register()
 		h := w.run()
 		l.pass(5 * time.Minute) // slow imports
 		l.turns(h, jobs.TurnCommit{}, "1:1 2:2 3:3")

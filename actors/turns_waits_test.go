@@ -98,7 +98,7 @@ func TestStalledWakes(t *testing.T) {
 				t.Fatalf("%s is asked to stop: %t", j.Spec.Named, j.PreemptRequested)
 			}
 		}
-		w.reg.Labels[actorslots.Label], w.reg.Labels[jobs.LabelPools], w.reg.Labels[jobs.LabelReuse] = "1", "yes", "yes"
+		w.reg.Labels[actorslots.Label] = "1"
 		w.register()
 		define("k", &jobs.Pool{ID: "1"}, "old.py")
 		define("plain", nil, "old.py")
@@ -147,8 +147,6 @@ func TestDeployLetsASlowTurnFinish(t *testing.T) {
 		define := func(id string) {
 			l.wantCode(l.sys.DefineKind(context.Background(), "k", entropy.JobSpec{Command: []string{"python3"}, Pool: &jobs.Pool{ID: id}}), "")
 		}
-		w.reg.Labels[jobs.LabelPools], w.reg.Labels[jobs.LabelReuse] = "yes", "yes"
-		w.register()
 		define("1")
 		l.tellNamed("slow", "1")
 		slow := w.run()

@@ -75,11 +75,7 @@ func (s *System) register(ctx context.Context, m *fleet.Register) (jobs.Register
 	}
 	m.Accounts = nil // they have their own events
 	reply, err := answer[jobs.Registered](ctx, ref.Ask(ctx, m))
-	reply.Evacuations, reply.Conditions = true, true
-	reply.Gossip, reply.Loads, reply.Progress, reply.Clocks, reply.Rests = s.gossip.Load(), true, true, true, true
-	reply.SaveSchedules, reply.Ahead, reply.Attachments, reply.Grants = true, true, true, true
-	reply.FilesFollow, reply.CheckpointFollows = true, true
-	reply.Samples = s.cfg.Heard != nil
+	reply.Gossip, reply.Level = s.gossip.Load(), core.Level
 	reply.Held = s.trees.markHeld(r.Inventory, reply.Held)
 	if err == nil {
 		err = cmp.Or(s.addLeaseTTLs(ctx, r.Inventory, reply.Held), s.saveHeard(ctx, id))
@@ -154,7 +150,7 @@ func (s *System) Heartbeat(ctx context.Context, h jobs.Heartbeat) (jobs.Heartbea
 		return jobs.HeartbeatReply{}, err
 	}
 	reply, err := answer[jobs.HeartbeatReply](ctx, ref.Ask(ctx, &fleet.Beat{Heartbeat: h}))
-	reply.Gossip, reply.Tunnels = s.gossip.Load(), s.tunnels.Waiting(w)
+	reply.Gossip, reply.Tunnels, reply.Level = s.gossip.Load(), s.tunnels.Waiting(w), core.Level
 	if err == nil {
 		s.recordLimits(w, h.Limits)
 		s.parkUploads(w, h.Held)
@@ -291,9 +287,6 @@ func (s *System) Complete(ctx context.Context, r jobs.CompleteRequest) ([]jobs.C
 	for i := range r.Items {
 		if replies[i].Verdict == "" {
 			s.awaitVerdict(ctx, &r.Items[i], questions[i], &replies[i])
-		}
-		if replies[i].Verdict == jobs.VerdictNotFound {
-			s.unknown.Refused(w, &r.Items[i])
 		}
 	}
 	return replies, nil

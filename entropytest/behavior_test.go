@@ -36,7 +36,7 @@ var behaviors = map[string]func(*testing.T, serveFunc){
 	"ConcurrencyKey": concurrencyKey, "Cancel": cancelReachesHandler, "RunTimeout": timeoutReachesHandler,
 	"Failures": failures, "Backoff": backoff, "Snooze": snooze, "Slots": slotLimit, "Resources": resources,
 	"Children": children, "CancelTree": cancelTree, "Mail": mail, "ProgressAndOutput": progressAndOutput,
-	"Artifacts": artifacts, "InputsAndSecrets": inputsAndSecrets, "Validation": validation, "Command": command,
+	"Artifacts": artifacts, "InputsAndSecrets": inputsAndSecrets, "Validation": validation,
 	"Dependencies": dependencies, "Array": array, "Schedule": schedule,
 	"ManyCalls": manyCalls, "CanceledContext": canceledContext, "Copies": copies,
 }
@@ -339,8 +339,9 @@ func validation(t *testing.T, serve serveFunc) {
 	equal(t, "the error of a reused key", entropy.ErrorCode(err), entropy.CodeConflict)
 }
 
-func command(t *testing.T, serve serveFunc) {
-	h := must(job.Start(t.Context(), serve(t, work.Handle(echo)), job.Spec{Command: []string{"true"}}))
+// A real cluster would keep the job for a worker that runs commands. None can join here, so the test must not hang.
+func TestServeFailsACommand(t *testing.T) {
+	h := must(job.Start(t.Context(), entropytest.Serve(t, work.Handle(echo)), job.Spec{Command: []string{"true"}}))
 	j := must(h.Wait(t.Context()))
 	equal(t, "the state", j.State, entropy.Failed)
 	equal(t, "the message names the refusal", strings.Contains(j.Message, "this worker does not run jobs of this kind"), true)

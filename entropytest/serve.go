@@ -42,7 +42,6 @@ func Serve(t testing.TB, handlers ...job.Handler) job.Lab {
 	registered, err := w.service.Register(context.Background(), jobs.Registration{
 		Nonce: entropy.NewID(), KeyHash: KeyHash(serveName), BootID: "test", SpoolID: "test", Hostname: "test",
 		Version: "test", Slots: serveSlots, Handlers: slices.Sorted(maps.Keys(w.handlers)),
-		Labels:    map[string]string{jobs.LabelActors: "yes", jobs.LabelSecrets: "yes"},
 		Resources: entropy.Resources{entropy.ResourceCPU: entropy.CPUs(1 << 14), jobs.ResourceMemory: entropy.Bytes(1 << 44)},
 	})
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
-	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -34,7 +33,7 @@ const maxModels = 1000
 // needsRecord reports whether a job's placement depends on earlier attempts, as for retries, actors, and jobs that exclude
 // some worker.
 func needsRecord(q *journal.QueuedJob) bool {
-	return q.HasExclusions || q.Retried || q.Demand.Require[jobs.LabelActors] != ""
+	return q.HasExclusions || q.Retried || q.Demand.Actor
 }
 
 // EachQueued implements actors.Journal. It loads the full record only for jobs that need it.

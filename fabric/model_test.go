@@ -243,8 +243,7 @@ func (m *model) start() {
 
 func (m *model) register() {
 	m.worker = service.AsWorker(fabric.WorkerService(m.control), core.Principal{Role: core.RoleWorker, Name: "w", KeyHash: "key"})
-	r, err := m.worker.Register(m.t.Context(), jobs.Registration{Nonce: entropy.NewID(), BootID: "boot", SpoolID: "spool", Slots: 8, KeyHash: "key",
-		Labels: map[string]string{jobs.LabelActors: "yes", jobs.LabelTrees: "yes", "entropy.here": "yes"}})
+	r, err := m.worker.Register(m.t.Context(), jobs.Registration{Nonce: entropy.NewID(), BootID: "boot", SpoolID: "spool", Slots: 8, KeyHash: "key"})
 	m.must(err)
 	m.incarnation, m.claims = r.Incarnation, 0
 }

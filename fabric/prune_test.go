@@ -186,9 +186,6 @@ func TestWorkersConfirmTheClock(t *testing.T) {
 		ctx := core.WithPrincipal(t.Context(), core.Principal{Role: core.RoleWorker, Name: name})
 		s := fabric.WorkerService(c)
 		reg, err := s.Register(ctx, jobs.Registration{Nonce: entropy.NewID(), BootID: "boot of " + name, SpoolID: "s", Slots: 1, KeyHash: "key of " + name})
-		if err == nil && !reg.Clocks {
-			t.Error("it does not ask for clocks")
-		}
 		if err == nil {
 			_, err = s.Heartbeat(ctx, jobs.Heartbeat{Incarnation: reg.Incarnation, Seq: 1, Clock: &jobs.ClockReading{At: time.Now(), Unset: entropy.Duration(unset)}})
 		}

@@ -1,7 +1,6 @@
 package fabric_test
 
 import (
-	"cmp"
 	"maps"
 	"math"
 	"os"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/core"
-	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
@@ -216,58 +214,6 @@ func TestRestoreOfRunningNoRetryJob(t *testing.T) {
 			t.Errorf("the message is %q", message)
 		}
 	}
-}
-
-// proves P-4 (upgrades): a worker of the release at commit 9d1e97c gets no job that needs newer features for input
-// files or artifact patterns, even after a restart of the control plane. Such jobs report why they wait.
-func TestOldWorkerGetsOnlyItsJobs(t *testing.T) {
-	t.Parallel()
-	m, ctx := newModel(t, 1, t.TempDir(), ""), t.Context()
-	m.fails = map[entropy.JobID]int{"content": 7}
-	m.run(entropy.Submission{ID: "content", Spec: entropy.JobSpec{Command: []string{"true"}, Artifacts: []string{"*"}}}, false)
-	in := []entropy.Input{{Path: "a", SHA256: sumOf("content"), Size: 7}, {Path: "b", SHA256: sumOf("content"), Size: 7}}
-	script := []string{"sh", "-c", `exec "$ENTROPY_INPUT_DIR/$0" "$@"`, "a"}
-	specs := map[entropy.JobID]entropy.JobSpec{
-		"old-plain":  {Command: []string{"true"}, Artifacts: []string{"out/*.txt"}},
-		"old-script": {Command: script, Inputs: in[:1]},
-		"old-input":  {Command: []string{"sh", "-c", "cat $ENTROPY_INPUT_DIR/*"}, Inputs: in},
-		"new-script": {Command: script, Inputs: in},
-		"new-input":  {Command: []string{"./a"}, Inputs: in[:1]},
-		"new-deep":   {Command: []string{"true"}, Artifacts: []string{"**/*.txt"}},
-		"new-braces": {Command: []string{"true"}, Artifacts: []string{"*.{a,b}"}},
-	}
-	claim := func(labels map[string]string, want string, n int) {
-		t.Helper()
-		r, err := m.worker.Register(ctx, jobs.Registration{Nonce: entropy.NewID(), BootID: "boot", SpoolID: "spool", Slots: 20, KeyHash: "key", Labels: labels})
-		m.must(err)
-		for seq := uint64(1); n > 0; seq++ {
-			got, err := m.worker.Claim(ctx, jobs.ClaimRequest{Incarnation: r.Incarnation, ClaimSeq: seq, Want: 20})
-			m.must(err)
-			for _, a := range got.Assignments {
-				if n--; !strings.HasPrefix(string(a.JobID), want) {
-					t.Fatalf("a worker with %v got %s", labels, a.JobID)
-				}
-				_, err = m.control.Service().Cancel(ctx, a.JobID, entropy.Operation{})
-				m.must(err)
-			}
-		}
-	}
-	for _, suffix := range []string{"-before", "-after"} {
-		for id, spec := range specs {
-			r, err := m.control.Service().Submit(ctx, []entropy.Submission{{ID: id + entropy.JobID(suffix), Spec: spec}})
-			m.must(cmp.Or(err, r[0].Err()))
-		}
-		if suffix == "-before" {
-			m.restart()
-		}
-	}
-	claim(map[string]string{"arch": "amd64"}, "old-", 6)
-	for _, id := range []entropy.JobID{"new-deep-before", "new-input-after"} {
-		if x, err := m.control.Service().Explain(ctx, id); err != nil || len(x.Causes) != 1 || x.Causes[0].Code != "old_release" {
-			t.Errorf("%s: %+v, %v", id, x, err)
-		}
-	}
-	claim(map[string]string{"arch": "amd64", jobs.LabelSecrets: "yes"}, "new-", 8)
 }
 
 // After a restore, the stream of anomalies is refilled from the ledger.

@@ -224,24 +224,12 @@ func (s *Session) onBeat(c *es.Context, h *jobs.Heartbeat) (*jobs.HeartbeatReply
 		}
 		s.directives.prune(h.Held)
 		s.noteEvacuation(c, h.Evacuation)
-		s.noteCondition(c, conditionOf(h))
+		s.noteCondition(c, h.Unfit)
 		if s.worker.State == jobs.WorkerLost {
 			s.mutate(c, waiting{mark{jobs.WorkerReturned, ""}, es.Reply{}})
 		}
 	}
 	return &jobs.HeartbeatReply{Epoch: s.cfg.Epoch, Directives: s.directives.now()}, nil
-}
-
-// minDiskFree is the free space below which a worker takes no jobs by default.
-const minDiskFree = 16 << 20
-
-// conditionOf returns why a worker cannot take jobs, or "". Workers older than 0.4.0 do not report a full disk in
-// h.Unfit, so their free space is checked too.
-func conditionOf(h *jobs.Heartbeat) string {
-	if h.Unfit == "" && h.Load != nil && h.Load.DiskFree < minDiskFree {
-		return fmt.Sprintf("its disk is full: less than %d bytes are free in its data directory", minDiskFree)
-	}
-	return h.Unfit
 }
 
 // noteCondition records that a worker has become unfit, or fit again. If only the reason changes, such as a timestamp

@@ -66,7 +66,6 @@ func (w *world) buildHosts() {
 			cpu:    entropy.Amount(2+w.rng.IntN(3)) * entropy.Unit,
 			labels: map[string]string{"zone": []string{"a", "b"}[i%2]}, plane: &plane{name: string(id), dead: true}, spoolID: w.name("spool"),
 			started: make(map[entropy.AssignmentID]bool), decided: make(map[entropy.AssignmentID]jobs.Verdict)}
-		h.labels[jobs.LabelActors] = "yes"
 		w.hosts = append(w.hosts, h)
 	}
 }

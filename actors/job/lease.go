@@ -158,7 +158,7 @@ func (a *Actor) onRenew(c *es.Context, m *Renew) {
 }
 
 // awaitsUpload reports whether a lost attempt that has ended should try to regain its lease. The lease keeps the job
-// from running again while the worker uploads the result. A worker of release 0.5.0 or earlier reports no phase then.
+// from running again while the worker uploads the result.
 func (a *Actor) awaitsUpload(h *entropy.Held) bool {
 	return h.Phase == jobs.PhaseSent && a.job.Spec.Disconnect.LateResult != jobs.LateDiscard || a.job.AwaitsCheckpoint(h.AssignmentID)
 }

@@ -16,7 +16,7 @@ func TestPlannersAgreeOnActorSlots(t *testing.T) {
 	for name, create := range map[string]func(time.Time) Planner{"reference": NewReference, "fabric": NewFabric} {
 		now := time.Unix(1e9, 0)
 		p := create(now)
-		p.SetWorker(&jobs.Worker{ID: "w", State: jobs.WorkerAlive, Slots: 1, Labels: map[string]string{jobs.LabelActors: "yes", actorslots.Label: "1"}})
+		p.SetWorker(&jobs.Worker{ID: "w", State: jobs.WorkerAlive, Slots: 1, Labels: map[string]string{actorslots.Label: "1"}})
 		var started []entropy.JobID
 		for i, named := range []*jobs.ActorName{nil, nil, {Kind: "k", Name: "a"}, {Kind: "k", Name: "b"}} {
 			p.Sync(&entropy.Job{ID: entropy.JobID(fmt.Sprint(i)), Version: 1, State: entropy.Pending, EligibleAt: &now, Spec: entropy.JobSpec{Named: named}}, now)

@@ -75,9 +75,6 @@ func (w *world) buildWorkers() {
 		wk := &worker{w: w, id: id, link: link{Link: simnet.Link{Name: string(id)}, session: id}, slots: 1 + w.rng.IntN(w.shape.slots),
 			labels: map[string]string{"zone": []string{"a", "b"}[i%2]}, spoolID: w.name("spool"), started: make(map[entropy.AssignmentID]bool)}
 		wk.resources = entropy.Resources{entropy.ResourceCPU: 4 * entropy.Unit, jobs.ResourceGPU: entropy.Amount(2-i%2) * entropy.Unit}
-		if w.shape.several > 0 {
-			wk.labels[jobs.LabelNodes] = "yes"
-		}
 		if i%2 == 0 { // no job of a history may use it
 			wk.labels[actorslots.Label] = "1"
 		}

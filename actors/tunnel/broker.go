@@ -33,7 +33,6 @@ type Broker struct {
 
 // station holds the pending orders of one worker.
 type station struct {
-	polled bool          // the worker has polled at least once, so it supports tunnels
 	orders []*order      // not answered, the oldest first
 	wake   chan struct{} // closed and replaced when an order comes
 }
@@ -55,13 +54,6 @@ func (b *Broker) station(w entropy.WorkerID) *station {
 		b.workers[w] = s
 	}
 	return s
-}
-
-// Polled reports whether the worker has called Orders since the control plane started.
-func (b *Broker) Polled(w entropy.WorkerID) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.station(w).polled
 }
 
 // Waiting reports whether the worker has orders that it has not answered.
@@ -129,7 +121,6 @@ func (b *Broker) Orders(ctx context.Context, w entropy.WorkerID, wait time.Durat
 	for {
 		b.mu.Lock()
 		s := b.station(w)
-		s.polled = true
 		due, next := s.due(time.Now())
 		wake := s.wake
 		b.mu.Unlock()

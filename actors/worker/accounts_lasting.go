@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"cmp"
 	"log/slog"
 
 	"github.com/entropy-fabric/entropy"
@@ -60,8 +59,7 @@ func (a *accounts) admit(job *jobs.Assignment, worker entropy.WorkerID) error {
 		}
 	}
 	if job.Account == nil {
-		return entropy.Errorf(entropy.CodeUnavailable, "%s%sthe control plane allotted none: %s", worker, reasons.AccountRefused,
-			cmp.Or(job.AccountError, "upgrade it to 0.5.0 or later, or "+useJobAccounts))
+		return entropy.Errorf(entropy.CodeUnavailable, "%s%sthe control plane allotted none: %s", worker, reasons.AccountRefused, job.AccountError)
 	}
 	if err := a.homes.Admit(*job.Account); err != nil {
 		return entropy.Errorf(entropy.CodeUnavailable, "%s%s%v", worker, reasons.AccountRefused, err)
@@ -89,13 +87,4 @@ func (a *accounts) describe(labels map[string]string, runsCommands bool) []jobs.
 	labels[uidrange.Label] = a.uids.String()
 	list := a.homes.Recorded()
 	return list[:min(len(list), maxReportedAccounts)]
-}
-
-// explainNoAccounts replaces the error with which an older control plane refuses Registration.Accounts.
-func explainNoAccounts(err error) error {
-	if entropy.ErrorCode(err) != entropy.CodeInvalid || !reasons.UnknownField("accounts").In(err.Error()) {
-		return err
-	}
-	return entropy.Errorf(entropy.CodeInvalid, "--run-as user-account or login-account needs a control plane of release 0.5.0 or later").
-		WithHint("upgrade the control plane, or %s", useJobAccounts)
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"net/netip"
 	"path/filepath"
 	"strings"
 
@@ -83,28 +82,13 @@ func (n *Node) addActorVariables(a *jobs.Assignment, values map[string][]byte) e
 	case n.conf.Server == nil || values[jobs.EnvToken] == nil:
 		return entropy.Errorf(entropy.CodeInvalid, "this worker cannot give the actor a token and the address of the control plane")
 	}
-	servers := withPair(n.conf.Server(), strings.Fields(string(values[jobs.EnvServer])))
+	servers := n.conf.Server()
 	n.slots.noteServers(a.AssignmentID, servers)
 	values[jobs.EnvServer], values[jobs.EnvParentID] = []byte(servers), []byte{}
 	if depth := len(a.Ancestors); depth > 0 {
 		values[jobs.EnvParentID] = []byte(a.Ancestors[depth-1])
 	}
 	return nil
-}
-
-// withPair adds the addresses of a failover pair of control planes to servers, a comma-separated list of URLs. This is
-// needed for earlier releases, which do not announce the pair in [service.HeaderPlanes]. The list is extended only if
-// it is a single https URL, because TLS proves that an added address belongs to this cluster.
-func withPair(servers string, addresses []string) string {
-	host, secure := strings.CutPrefix(servers, "https://")
-	for _, address := range addresses {
-		at, _ := netip.ParseAddrPort(address) // ignore the error, because the address may contain a host name
-		needsZone := at.Addr().Is6() && at.Addr().IsLinkLocalUnicast()
-		if secure && address != host && !needsZone && !strings.Contains(host, ",") {
-			servers += ",https://" + address
-		}
-	}
-	return servers
 }
 
 // answerSignal sends a job the signal that the order names, and writes the outcome to conn.

@@ -103,35 +103,6 @@ func TestSuccessorsTakeVacatedSlots(t *testing.T) {
 	}
 }
 
-// downgraded is a control plane that offers job prefetching (ClaimRequest.Ahead) at the first registration only.
-// It rejects every request to prefetch, as an older release would.
-type downgraded struct{ *fabric }
-
-func (f downgraded) Register(ctx context.Context, r jobs.Registration) (jobs.Registered, error) {
-	reg, err := f.fabric.Register(ctx, r)
-	reg.Ahead = reg.Incarnation == 1
-	return reg, err
-}
-
-func (f downgraded) Claim(ctx context.Context, r jobs.ClaimRequest) (jobs.ClaimReply, error) {
-	if r.Ahead > 0 {
-		return jobs.ClaimReply{}, entropy.Errorf(entropy.CodeInvalid, "ahead: there is no such field")
-	}
-	return f.fabric.Claim(ctx, r)
-}
-
-func TestWorkerFollowsAnOlderControlPlane(t *testing.T) {
-	virtually(t, func(t *testing.T, f *fabric) {
-		f.noGrants = true
-		as := f.submitMany("a", 4, sleep(time.Millisecond))
-		n := f.startNode(Config{Service: downgraded{f}, Handlers: sleepers, Slots: 1})
-		f.awaitDone(t, as...)
-		if pass(time.Second); n.Stats().Incarnation != 2 {
-			t.Errorf("the worker did not register again: %+v", n.Stats())
-		}
-	})
-}
-
 // lingering is an executor whose gatherExits sends its delay argument on a channel, and then blocks until it is canceled.
 type lingering struct {
 	executor

@@ -61,9 +61,6 @@ func (o *outbox) detach(r *result) {
 
 // readAttachment reads a result's output and artifacts. It returns nil if they cannot be attached.
 func (s *session) readAttachment(r *result) *jobs.Attachment {
-	if !s.reg.Attachments {
-		return nil
-	}
 	var a jobs.Attachment
 	var ok bool
 	if a.Stdout, ok = s.readOutput(r, workspace.Stdout, r.exit.Stdout); !ok {

@@ -9,28 +9,11 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/exported"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
-	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
-
-// supportsBatch reports whether the node can run jobs that need [jobs.LabelBatch].
-func (n *Node) supportsBatch() bool { return n.supervisorHello().Batch }
-
-// supervisorHello returns the supervisor's capabilities, or the zero value if no supervisor is connected.
-func (n *Node) supervisorHello() (hello supervisor.Hello) {
-	if n.exec == nil {
-		return hello
-	}
-	n.exec.mu.Lock()
-	defer n.exec.mu.Unlock()
-	if n.exec.client == nil {
-		return hello
-	}
-	return n.exec.client.Hello()
-}
 
 // chooseDirectory makes a job from sbatch or --here run in the submitter's directory if that is accessible, and otherwise
 // in the copy shipped with the job. It returns an error if neither is available.
@@ -39,14 +22,7 @@ func (n *Node) chooseDirectory(a *jobs.Assignment) error {
 	if a.Spec.Here != nil {
 		ship = "--here --project ."
 	}
-	switch {
-	case p == nil:
-		return nil
-	case a.Spec.Here != nil && !n.supervisorHello().Here:
-		return entropy.Errorf(entropy.CodeUnavailable, "this worker cannot run --here jobs until its supervisor has been replaced")
-	case !n.supportsBatch():
-		return entropy.Errorf(entropy.CodeUnavailable, "this worker cannot run sbatch jobs until its supervisor has been replaced")
-	case mode == dirid.InCopy:
+	if p == nil || mode == dirid.InCopy {
 		return nil
 	}
 	err := n.checkDirectory(&p.Dir, p.Parents, a, acceptBudget(a)/2)
@@ -124,9 +100,6 @@ func startOf(results *jobs.JobResults, err error) (start *shipped.Start, _ error
 // supervisor reads it. If the files for that state no longer exist, the supervisor fails the job. Refusing the job
 // instead would leave it waiting for another worker.
 func (n *Node) planCopy(a *jobs.Assignment, results *jobs.JobResults, err error) error {
-	if !n.supervisorHello().Copies {
-		return err
-	}
 	start, err := startOf(results, err)
 	if start == nil || err != nil {
 		return err

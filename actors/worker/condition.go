@@ -55,7 +55,7 @@ func (s *session) beatWithoutJobs(seq uint64, patience time.Duration, cause erro
 	if reason == "" && entropy.ErrorCode(cause) == entropy.CodeUnavailable {
 		reason = entropy.AsError(cause).Message
 	}
-	if reason == "" || !s.reg.Conditions {
+	if reason == "" {
 		s.n.counters.withheld.Add(1)
 		s.n.log.Error("the executor is not responding; skipping the heartbeat", slog.Any("error", cause))
 		return nil

@@ -342,15 +342,7 @@ func (s *session) complete(batch []*result) (again []*result) {
 	for i, r := range batch {
 		items[i] = r.exit.Completion
 		items[i].Attached = r.attached
-		s.announceFiles(&items[i], r)
-		items[i].Decisive = items[i].Decisive && s.reg.Grants                // a control plane without grants refuses the field
-		if items[i].Reason == entropy.ReasonEvacuate && !s.reg.Evacuations { // an older control plane would count the attempt as lost
-			items[i].Reason = entropy.ReasonPreempt
-		}
-		if u := items[i].Usage; u != nil && !s.reg.Samples { // an older control plane refuses these fields
-			items[i].Usage = new(*u)
-			items[i].Usage.Setup, items[i].Usage.Sampled = 0, nil
-		}
+		announceFiles(&items[i], r)
 		if unsaved := s.n.saves.losses(r.exit.ID()); len(r.losses)+len(unsaved) > 0 {
 			items[i].Notes = slices.Concat(r.losses, items[i].Notes, unsaved)
 		}

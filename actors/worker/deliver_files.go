@@ -33,7 +33,7 @@ const maxEarly = 16 << 20
 // ended. It returns the ones that it stored. The others follow the completion, which is also when errors are handled.
 // A batch job's directory is useful only as a whole, so it comes with the completion or follows entirely.
 func (s *session) stageEarly(r *result) []entropy.Artifact {
-	if !s.reg.FilesFollow || r.reuploads > 0 || reasons.StoppedInUpload.In(r.exit.Completion.Message) {
+	if r.reuploads > 0 || reasons.StoppedInUpload.In(r.exit.Completion.Message) {
 		return nil
 	}
 	part, room := &result{exit: r.exit}, int64(maxEarly)
@@ -57,23 +57,11 @@ func (s *session) stageEarly(r *result) []entropy.Artifact {
 }
 
 // announceFiles changes a result's completion to tell the control plane whether files follow.
-func (s *session) announceFiles(c *jobs.Completion, r *result) {
+func announceFiles(c *jobs.Completion, r *result) {
 	x := &r.exit
-	switch {
-	case !s.reg.FilesFollow && x.Changes:
-		c.Notes = append(slices.Clip(c.Notes), "its changes to the project were not kept, because the control plane runs an earlier release")
-	case !s.reg.FilesFollow:
-	case over(x):
-		c.Artifacts, c.FilesFollow = r.early, x.Changes || len(r.early) < len(x.Files) || r.outputFollows
-	default:
-		c.FilesFollow = x.Changes
-	}
-	switch {
-	case !over(x) || !x.Checkpoint:
-	case s.reg.CheckpointFollows:
-		c.FilesFollow, c.CheckpointFollows = true, true
-	default:
-		c.Notes = append(slices.Clip(c.Notes), "its last checkpoint was not saved, because the control plane runs an earlier release")
+	if c.FilesFollow = x.Changes; over(x) {
+		c.Artifacts, c.CheckpointFollows = r.early, x.Checkpoint
+		c.FilesFollow = x.Changes || x.Checkpoint || len(r.early) < len(x.Files) || r.outputFollows
 	}
 }
 
@@ -113,9 +101,6 @@ func (s *session) deliverFiles() {
 // deliverFilesOf uploads and reports a result's files. It returns CodeDiskFull if they must wait. Those that cannot be
 // stored for another reason stay on the worker.
 func (s *session) deliverFilesOf(r *result) error {
-	if !s.reg.FilesFollow {
-		return errInterrupted
-	}
 	if r.delivery != nil {
 		return s.reportFiles(r)
 	}

@@ -21,7 +21,7 @@ const lostInterval = 2 * time.Second
 // spool: an entry there would renew the lease, and keep the loss from counting.
 func (s *session) deliverLost() {
 	var waiting map[entropy.AssignmentID]changesWait
-	for s.reg.FilesFollow {
+	for {
 		refused := map[entropy.AssignmentID]changesWait{}
 		for _, ex := range s.n.executors() {
 			for _, lost := range undeclared.FindLost(s.n.rootOf(ex)) {

@@ -72,10 +72,6 @@ func (s *session) sendHeartbeat(ctx context.Context, beat *jobs.Heartbeat) (jobs
 		})
 	}
 	reply, err := s.n.conf.Service.Heartbeat(ctx, *beat)
-	if len(beat.Unknown) > 0 && entropy.ErrorCode(err) == entropy.CodeInvalid { // an older control plane refuses the field
-		beat.Unknown = nil
-		reply, err = s.n.conf.Service.Heartbeat(ctx, *beat)
-	}
 	if err == nil && reply.Epoch > max(s.epoch, s.reg.Epoch) {
 		s.epoch = reply.Epoch
 		s.n.out.unpark()

@@ -9,19 +9,9 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-// withoutReports is a control plane of a release that refuses Heartbeat.Unknown.
-type withoutReports struct{ overruling }
-
-func (s withoutReports) Heartbeat(ctx context.Context, h jobs.Heartbeat) (jobs.HeartbeatReply, error) {
-	if len(h.Unknown) > 0 {
-		return jobs.HeartbeatReply{}, entropy.Errorf(entropy.CodeInvalid, "unknown: there is no such field")
-	}
-	return s.overruling.Heartbeat(ctx, h)
-}
-
 func TestAnUnknownResultIsKeptUntilItsDirectoryIsRemoved(t *testing.T) {
 	virtually(t, func(t *testing.T, f *fabric) {
-		service := withoutReports{overruling{f, map[entropy.JobID][]jobs.Verdict{"lost": {jobs.VerdictNotFound}}}}
+		service := overruling{f, map[entropy.JobID][]jobs.Verdict{"lost": {jobs.VerdictNotFound}}}
 		n := f.startNode(Config{Service: service, Slots: 1, Handlers: map[string]Handler{
 			"plain": func(context.Context, *Run) (any, error) { return "ok", nil }}})
 		f.submit("lost", entropy.JobSpec{Handler: "plain"})

@@ -5,21 +5,21 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/internal/timelimits"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
-	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/host/system"
-	"github.com/entropy-fabric/entropy/internal/tunnel"
 )
 
 // describe builds the node's registration.
 func (n *Node) describe() jobs.Registration {
 	outdated := n.exec != nil && (n.exec.outdated() || n.renewal.pauses(time.Now())) // read first, because the supervisor may be replaced meanwhile
+	level := n.level()
 	n.toldOutdated.Store(outdated)
+	n.toldLevel.Store(int64(level))
 	host, _ := os.Hostname()
 	labels := map[string]string{"os": runtime.GOOS, "arch": runtime.GOARCH}
 	devices := n.devices()
@@ -34,41 +34,9 @@ func (n *Node) describe() jobs.Registration {
 	} else if kind := n.expectedRuntime(); kind != "" {
 		labels[alarms.LabelRuntimeDown] = kind
 	}
-	delete(labels, jobs.LabelConsole)
-	if n.exec != nil && n.exec.consoles() {
-		labels[jobs.LabelConsole] = "yes"
-	}
-	delete(labels, jobs.LabelSecrets)
-	if n.supportsSecrets() {
-		labels[jobs.LabelSecrets] = "yes"
-	}
-	delete(labels, jobs.LabelNodes)
-	if n.supportsMultiNode() {
-		labels[jobs.LabelNodes] = "yes"
-	}
-	delete(labels, jobs.LabelSignals)
-	if n.signals() {
-		labels[jobs.LabelSignals] = "yes"
-	}
-	delete(labels, jobs.LabelActors)
-	if n.conf.Server != nil && n.supportsSecrets() && n.signals() {
-		labels[jobs.LabelActors] = "yes"
-	}
-	if delete(labels, jobs.LabelTrees); n.supportsTrees() {
-		labels[jobs.LabelTrees] = "yes"
-	}
-	if delete(labels, jobs.LabelBatch); n.supportsBatch() {
-		labels[jobs.LabelBatch] = "yes"
-	}
-	hello := n.supervisorHello()
-	for label, has := range map[string]bool{jobs.LabelHere: hello.Here, jobs.LabelPools: hello.Pools, jobs.LabelReuse: hello.Reuse,
-		tunnel.LabelExec: hello.Exec, slurm.LabelLocks: hello.Locks} {
-		if delete(labels, label); has {
-			labels[label] = "yes"
-		}
-	}
-	if delete(labels, timelimits.Label); n.changesLimits() {
-		labels[timelimits.Label] = "yes"
+	labels[jobs.LabelLevel] = strconv.Itoa(level)
+	if delete(labels, jobs.LabelHandlersOnly); n.exec == nil {
+		labels[jobs.LabelHandlersOnly] = "yes"
 	}
 	if delete(labels, alarms.LabelSupervisor); outdated {
 		labels[alarms.LabelSupervisor] = "outdated"
@@ -89,7 +57,7 @@ const labelAllowlist = "entropy.allowlist"
 func (n *Node) resources() entropy.Resources {
 	memory, _ := system.Memory()
 	r := entropy.Resources{entropy.ResourceCPU: entropy.Amount(runtime.NumCPU()) * entropy.Unit, jobs.ResourceMemory: entropy.Amount(memory) * entropy.Unit}
-	r[jobs.ResourceGPU] = n.gpuCount()
+	r[jobs.ResourceGPU] = entropy.Amount(len(n.devices())) * entropy.Unit
 	maps.Copy(r, n.conf.Resources)
 	maps.DeleteFunc(r, func(_ string, a entropy.Amount) bool { return a == 0 })
 	return r

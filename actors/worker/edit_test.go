@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/internal/timelimits"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -134,26 +133,6 @@ func (f *fabric) array() *entropy.Job {
 	return j
 }
 
-// oldRelease registers a worker as release 0.4.0 does, and ignores new time limits.
-type oldRelease struct{ *link }
-
-func (o oldRelease) Register(ctx context.Context, r jobs.Registration) (jobs.Registered, error) {
-	delete(r.Labels, timelimits.Label)
-	return o.link.Register(ctx, r)
-}
-
-func (o oldRelease) Heartbeat(ctx context.Context, h jobs.Heartbeat) (jobs.HeartbeatReply, error) {
-	reply, err := o.link.Heartbeat(ctx, h)
-	reply.Directives.Limits = nil
-	return reply, err
-}
-
-func (o oldRelease) Directives(ctx context.Context, r jobs.DirectivesRequest) (jobs.Directives, error) {
-	d, err := o.link.Directives(ctx, r)
-	d.Limits = nil
-	return d, err
-}
-
 // proves J-14: a running attempt ends at its new time limit, or the edit says why not.
 func TestEditTimeLimit(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -164,15 +143,11 @@ func TestEditTimeLimit(t *testing.T) {
 		"shorter":     {40 * time.Second, 40 * time.Second, ""},
 		"unreachable": {3 * time.Minute, 3 * time.Minute, "has not confirmed"},
 		"allowlist":   {3 * time.Minute, time.Minute, "permits at most 2m"},
-		"old":         {3 * time.Minute, time.Minute, "earlier release"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtually(t, func(t *testing.T, f *fabric) {
 				conf, spec := Config{Handlers: sleepers}, sleep(time.Hour)
-				switch name {
-				case "old":
-					conf.Service = oldRelease{f.connect("w")}
-				case "allowlist":
+				if name == "allowlist" {
 					conf.Allow = t.TempDir() + "/allow.yaml"
 					f.must(os.WriteFile(conf.Allow, []byte("max_time: 2m\n"), 0o600))
 				}

@@ -203,7 +203,7 @@ func (n *Node) advanceJob(ctx context.Context, j *evacuee, h entropy.Held, d dem
 	p := prospect{Terms: terms, ran: boottime.Now() - terms.Began, progress: h.Progress, halfway: d.halfway.Sub(now), left: d.deadline.Sub(now)}
 	switch {
 	case !known:
-		j.Detail = "an older release started it, so the worker cannot tell whether it may be rerun"
+		j.Detail = "the worker cannot tell whether it may be rerun"
 		return 0
 	case terms.NoRetry && h.Phase == jobs.PhaseInputs && n.fetches.returnable(h.AssignmentID):
 		// Stop only the download. If that has just finished, the job runs.

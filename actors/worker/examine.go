@@ -66,7 +66,7 @@ func (n *Node) publishRules(ctx context.Context) {
 		n.exec.rulesDue.Store(false)
 		err = c.Tell(ctx, n.rules())
 	}
-	if err != nil { // an older supervisor does not support this call
+	if err != nil {
 		n.log.Debug("the supervisor was not told of the worker's rules", slog.Any("error", err))
 	}
 }

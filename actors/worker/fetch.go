@@ -48,7 +48,7 @@ func (s *session) takeWithInputs(a jobs.Assignment) {
 func (s *session) startFetch(a *jobs.Assignment, acked bool) *fetch {
 	f := s.n.beginFetch(s.n.life, a.AssignmentID)
 	f.committed.Store(acked)
-	f.returnable.Store(s.reg.CheckpointFollows)
+	f.returnable.Store(true)
 	f.detach = context.AfterFunc(s.ctx, func() { f.cancel(nil) })
 	context.AfterFunc(f.ctx, func() { f.detach() })
 	go func() { f.result <- s.n.equipWithRetry(f.ctx, a) }()
@@ -145,7 +145,7 @@ type fetch struct {
 	committed atomic.Bool
 
 	// returnable is set if a --no-retry job can be handed back with jobs.ReasonUnstarted. It cannot if it is a member of a
-	// multi-node job, or if the control plane runs an earlier release.
+	// multi-node job.
 	returnable atomic.Bool
 
 	mu       sync.Mutex

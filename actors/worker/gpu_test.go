@@ -108,19 +108,14 @@ func TestConfiguredResources(t *testing.T) {
 	}
 }
 
-// inventoried is a control plane that records the GPUs of the latest registration. If old is set, it does not
-// support device inventories.
+// inventoried is a control plane that records the GPUs of the latest registration.
 type inventoried struct {
 	*fabric
-	old     bool
 	devices []jobs.Device
 	count   entropy.Amount
 }
 
 func (f *inventoried) Register(ctx context.Context, r jobs.Registration) (jobs.Registered, error) {
-	if f.old && r.Devices != nil {
-		return jobs.Registered{}, entropy.Errorf(entropy.CodeInvalid, "devices: there is no such field (offset 3)")
-	}
 	reg, err := f.fabric.Register(ctx, r)
 	f.do(func() { f.devices, f.count = r.Devices, r.Resources[jobs.ResourceGPU] })
 	return reg, err
@@ -196,21 +191,6 @@ func TestGPUsComeAndGo(t *testing.T) {
 		}
 		if running.completion.Outcome != jobs.OutcomeSucceeded {
 			t.Errorf("the running job ended %+v", running.completion)
-		}
-	})
-}
-
-// proves J-9: an older control plane gets only the number of healthy GPUs, and the indexes that it assigns count only those GPUs.
-func TestOldControlPlaneCountsGPUs(t *testing.T) {
-	f := &inventoried{fabric: newFabric(t), old: true}
-	finder, set := fakedGPUs(t)
-	set(strings.Replace(gpuA, "[N/A], 0", "[N/A], 7", 1), gpuB)
-	f.startNode(Config{Service: f, Exec: true, devices: finder})
-	j := f.submitWith("a", script("echo $CUDA_VISIBLE_DEVICES"), gpu(0, entropy.Unit))
-	f.awaitDone(t, j)
-	f.do(func() {
-		if got := f.output(j, "stdout"); got != "1\n" || f.count != entropy.Unit {
-			t.Errorf("%s GPUs were told, and the first is %q", f.count, got)
 		}
 	})
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/device"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
 // Values of Config.ShowGPUs, which controls whether a job that requested no GPU can see the node's GPUs.
@@ -37,7 +36,6 @@ type gpus struct {
 	scanning chan struct{}     // closed when the current scan ends; nil if none is running
 
 	registered []jobs.Device // as last sent to the control plane
-	old        bool          // the control plane is too old to support device inventories
 }
 
 // scan returns the inventory from a scan that began no earlier than since. If the scan fails or ctx ends first,
@@ -169,42 +167,12 @@ func (n *Node) devices() []jobs.Device {
 	return nil
 }
 
-// gpuCount returns the default number of GPUs to advertise. For a control plane without device inventories, it
-// counts only healthy GPUs.
-func (n *Node) gpuCount() (count entropy.Amount) {
-	n.gpus.mu.Lock()
-	old := n.gpus.old
-	n.gpus.mu.Unlock()
-	for _, d := range n.devices() {
-		if !old || d.Fault == "" {
-			count += entropy.Unit
-		}
-	}
-	return count
-}
-
-// register records the devices of a registration, and returns those to send: none to an old control plane.
+// register records the devices of a registration, and returns them.
 func (g *gpus) register(devices []jobs.Device) []jobs.Device {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.registered = devices; g.old {
-		return nil
-	}
+	g.registered = devices
 	return devices
-}
-
-// devicesRejected reports whether an older control plane rejected a registration because of its device list. If so, the
-// next registration omits the list.
-func (g *gpus) devicesRejected(err error) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.old || entropy.ErrorCode(err) != entropy.CodeInvalid ||
-		!reasons.UnknownField("devices").In(err.Error()) && !reasons.UnknownField("occupied").In(err.Error()) {
-		return false
-	}
-	g.old = true
-	g.log.Warn("the control plane runs an older release: jobs cannot request a GPU model")
-	return true
 }
 
 // gpusGone reports whether any of an assignment's GPUs is lost, has a new fault, or has more use by other programs than the
@@ -237,7 +205,7 @@ func (g *gpus) newlyFaulty(d jobs.Device) bool {
 func (g *gpus) newlyOccupied(d jobs.Device) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return !g.old && slices.ContainsFunc(g.registered, func(r jobs.Device) bool { return r.UUID == d.UUID && r.Occupied < d.Occupied })
+	return slices.ContainsFunc(g.registered, func(r jobs.Device) bool { return r.UUID == d.UUID && r.Occupied < d.Occupied })
 }
 
 // grant returns the settings that give an assignment access to its GPUs.
@@ -267,11 +235,6 @@ func (n *Node) hiddenGPUs(a *jobs.Assignment) string {
 // Running jobs are not affected.
 func (s *session) watchGPUs() {
 	g := s.n.gpus
-	defer func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.old = false // the next session may reach a newer control plane
-	}()
 	tick := time.NewTicker(s.n.conf.probe)
 	defer tick.Stop()
 	for {

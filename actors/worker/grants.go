@@ -32,11 +32,6 @@ type recalls struct {
 	newest  uint64 // the number of the last claim that received grants
 }
 
-// acceptsGrants reports whether the session's next claim may be answered with grants.
-func (s *session) acceptsGrants() bool {
-	return s.reg.Grants && (s.n.exec == nil || s.n.exec.queuesGrants())
-}
-
 // takeGrants queues the grants (jobs that may start without an ACK) in a claim's reply, and returns the other
 // assignments. The sent argument is the boot clock time of the claim's first request. A grant that cannot run on this
 // worker is given back rather than refused: the job comes again as a normal assignment, and is refused then.

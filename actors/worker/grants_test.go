@@ -98,7 +98,6 @@ func (g *granting) gated(ctx context.Context, r *Run) (any, error) {
 
 func (g *granting) Register(ctx context.Context, r jobs.Registration) (jobs.Registered, error) {
 	reg, err := g.fabric.Register(ctx, r)
-	reg.Grants, reg.Rests = true, false
 	for _, a := range g.grants {
 		if err == nil && reg.Incarnation == 1 {
 			err = g.grant(ctx, a.job, reg.LeaseTTL.D())

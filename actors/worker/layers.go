@@ -30,33 +30,11 @@ const (
 	mountBytes = 8 << 20
 )
 
-// supportsTrees reports whether the node can run jobs that need [jobs.LabelTrees].
-func (n *Node) supportsTrees() bool { return n.exec == nil || n.exec.trees() }
-
-func (r *remote) trees() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.client != nil && r.client.Hello().Trees
-}
-
-func (r *remote) packages() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.client == nil || r.client.Hello().Packages // a supervisor that is started later will run this release
-}
-
-func (r *remote) overlays() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.client != nil && r.client.Hello().Overlays
-}
-
-// mounts reports whether the job's files should be mounted instead of copied. An older supervisor is never asked to
-// mount, because it may lack the capability that an upgrade has given to the agent.
+// mounts reports whether the job's files should be mounted instead of copied.
 func (n *Node) mounts(spec *entropy.JobSpec) bool {
 	files, size := inputTotals(spec)
 	large := files >= mountFiles || size >= mountBytes || spec.TakesResults()
-	return large && workspace.CanMount() && (spec.Handler != "" || n.exec != nil && n.exec.overlays())
+	return large && workspace.CanMount()
 }
 
 // inputTotals returns the number and size of the files in a job's project and inputs.
@@ -132,7 +110,7 @@ func (n *Node) planLayers(ctx context.Context, a *jobs.Assignment, d workspace.D
 	}
 	if spec.Setup != nil {
 		plan.Setup, err = n.planSetup(ctx, a, &plan)
-		if errors.As(err, new(recipe.LimitError)) && n.exec.overlays() { // a refusal would only pass the job on to the next worker
+		if errors.As(err, new(recipe.LimitError)) { // a refusal would only pass the job on to the next worker
 			plan, err = workspace.Plan{Setup: &workspace.SetupPlan{Problem: err.Error(), Environment: n.environmentOf(a, nil)}}, nil
 		}
 		if err != nil {

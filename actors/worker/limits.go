@@ -68,7 +68,7 @@ func (n *Node) checkMemoryLimit(ctx context.Context) {
 		if err == nil {
 			problem, err = c.MemoryProblem(ctx)
 		}
-		if err != nil { // an older supervisor does not support this call
+		if err != nil {
 			n.log.Debug("the supervisor did not report whether it enforces memory limits", slog.Any("error", err))
 			return
 		}

@@ -140,12 +140,12 @@ func (l *link) Register(ctx context.Context, r jobs.Registration) (jobs.Register
 	l.f.do(func() { l.f.expiring.Store(l.incarnation > 0) })
 	return call(ctx, l, "register", r, (*actors.System).Register, func(reg *jobs.Registered) {
 		l.incarnation, l.registered = reg.Incarnation, r
-		reg.Grants, reg.Attachments = reg.Grants && !l.noGrants, reg.Attachments && !l.noAttachments
 	})
 }
 
 func (l *link) Claim(ctx context.Context, r jobs.ClaimRequest) (jobs.ClaimReply, error) {
 	l.f.do(func() {
+		r.Grants = r.Grants && !l.noGrants
 		if last := l.lastClaim; last.Incarnation == r.Incarnation && last.ClaimSeq == r.ClaimSeq && last.Want != r.Want {
 			l.f.t.Errorf("claim %+v was repeated as %+v", last, r)
 		}
@@ -206,6 +206,9 @@ func (l *link) Directives(ctx context.Context, q jobs.DirectivesRequest) (jobs.D
 }
 
 func (l *link) Complete(ctx context.Context, r jobs.CompleteRequest) ([]jobs.CompletionReply, error) {
+	if l.noAttachments && slices.ContainsFunc(r.Items, func(c jobs.Completion) bool { return c.Attached != nil }) {
+		return nil, entropy.Errorf(entropy.CodeTooLarge, "the request is too large")
+	}
 	l.f.do(func() {
 		for _, c := range r.Items {
 			if (c.SpoolID == "" || c.CompletionSeq == 0) && (c.Delivery == nil || !c.Delivery.Recovered) {

@@ -14,12 +14,8 @@ import (
 // loadEvery is the interval between samples of the machine's load.
 const loadEvery = 10 * time.Second
 
-// measure samples the machine's load periodically, if the control plane supports it. An older control plane would
-// reject a heartbeat that includes the load.
+// measure samples the machine's load periodically.
 func (s *session) measure() {
-	if !s.reg.Loads {
-		return
-	}
 	tick := time.NewTicker(loadEvery)
 	defer tick.Stop()
 	var before cpuTimes

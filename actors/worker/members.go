@@ -18,16 +18,6 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// supportsMultiNode reports whether the node can run multi-node jobs, which an older supervisor does not support.
-func (n *Node) supportsMultiNode() bool {
-	if n.exec == nil {
-		return false
-	}
-	n.exec.mu.Lock()
-	defer n.exec.mu.Unlock()
-	return n.exec.client != nil && n.exec.client.Hello().Nodes
-}
-
 // takeMember prepares and starts one member of a multi-node job. It fetches the inputs before the ACK, because all
 // members start as soon as the last one has ACKed.
 func (s *session) takeMember(a jobs.Assignment) {

@@ -22,9 +22,6 @@ func (s *session) followSetups(ctx context.Context, held []entropy.Held, proceed
 			s.beatSoon = true
 			s.n.slots.restartTerms(h.AssignmentID, boottime.Now())
 		}
-		if h.Phase == jobs.PhaseReady && !s.reg.Samples { // an older control plane would never tell the member to proceed
-			proceed = append(proceed, h.AssignmentID)
-		}
 	}
 	if len(proceed) == 0 || s.n.exec == nil {
 		return

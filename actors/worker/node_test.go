@@ -357,11 +357,10 @@ func (o overruling) Complete(ctx context.Context, r jobs.CompleteRequest) ([]job
 // the assignment, the worker keeps the result, counts it in Stats.Parked, and resends it later.
 func TestVerdicts(t *testing.T) {
 	virtually(t, func(t *testing.T, f *fabric) {
-		f.noAttachments = true
 		service := overruling{f, map[entropy.JobID][]jobs.Verdict{
 			"retry": {jobs.VerdictRetry, jobs.VerdictRetry},
 			"again": {jobs.VerdictReupload},
-			"never": slices.Repeat([]jobs.Verdict{jobs.VerdictReupload}, 4),
+			"never": slices.Repeat([]jobs.Verdict{jobs.VerdictReupload}, 5), // the first only detaches the file
 			"lost":  {jobs.VerdictNotFound},
 		}}
 		n := f.startNode(Config{Service: service, Slots: 10, Handlers: map[string]Handler{
@@ -385,7 +384,7 @@ func TestVerdicts(t *testing.T) {
 			if again.completes != 2 || again.completion.Outcome != jobs.OutcomeSucceeded {
 				t.Errorf("reupload: %d completions, %+v", again.completes, again.completion)
 			}
-			if never.completion.Outcome != jobs.OutcomeFailed || never.completion.Reason != entropy.ReasonArtifact || never.completes != 5 {
+			if never.completion.Outcome != jobs.OutcomeFailed || never.completion.Reason != entropy.ReasonArtifact || never.completes != 6 {
 				t.Errorf("wrong uploads: %d completions, %+v", never.completes, never.completion)
 			}
 		})

@@ -57,11 +57,6 @@ func hardwareAddress(sysfs string) string {
 	return slices.Min(found)
 }
 
-// originUnknown reports whether a registration failed because an older control plane rejected the origin field.
-func originUnknown(err error) bool {
-	return entropy.ErrorCode(err) == entropy.CodeInvalid && reasons.UnknownField("origin").In(err.Error())
-}
-
 // logRefusal logs a failed registration.
 func (n *Node) logRefusal(err error, first bool) {
 	if entropy.ErrorCode(err) == entropy.CodeUnavailable && reasons.NameInUse.In(err.Error()) { // see Worker.Admit

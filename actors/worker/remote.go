@@ -19,6 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
@@ -174,17 +175,8 @@ func (r *remote) check(a *jobs.Assignment) error {
 	if a.Spec.Image != "" && r.runtime() == nil {
 		return entropy.Errorf(entropy.CodeInvalid, "this worker has no working container runtime")
 	}
-	if err := r.checkConsole(&a.Spec); err != nil {
+	if err := checkSecrets(&a.Spec); err != nil {
 		return err
-	}
-	if err := r.checkSecrets(&a.Spec); err != nil {
-		return err
-	}
-	if a.Spec.Checkpoint.SignalName() != "" && !r.signals() {
-		return entropy.Errorf(entropy.CodeUnavailable, "this worker cannot signal jobs until its supervisor has been replaced")
-	}
-	if a.Spec.NeedsTrees() && !r.trees() {
-		return entropy.Errorf(entropy.CodeUnavailable, "this worker cannot run projects until its supervisor has been replaced")
 	}
 	return r.programs.do(a, func() error {
 		as := r.accounts.equivalentTo(a)
@@ -192,16 +184,8 @@ func (r *remote) check(a *jobs.Assignment) error {
 	})
 }
 
-// runtime returns the current container runtime, or nil. It returns nil if the supervisor is too old to support
-// images, because that supervisor would run the command outside its container.
-func (r *remote) runtime() *container.Runtime {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.client == nil || !r.client.Hello().Images {
-		return nil
-	}
-	return r.images.Load()
-}
+// runtime returns the current container runtime, or nil.
+func (r *remote) runtime() *container.Runtime { return r.images.Load() }
 
 func (r *remote) start(ctx context.Context, items []supervisor.StartItem) ([]*entropy.Error, error) {
 	c, err := r.connected(ctx)
@@ -215,10 +199,10 @@ func (r *remote) start(ctx context.Context, items []supervisor.StartItem) ([]*en
 }
 
 // adapt adds the container runtime and this agent's environment to a start request. It returns an error if the
-// supervisor is too old to run the job under the configured account.
+// supervisor cannot run the job under the configured account.
 func (r *remote) adapt(c *supervisor.Client, item *supervisor.StartItem) error {
 	if h := c.Hello(); !r.supportsAccounts(&h) {
-		return errors.New("the supervisor runs an older release that does not support job accounts")
+		return errors.New("the supervisor was started with other --run-as settings")
 	}
 	if item.Assignment.Spec.Image != "" {
 		item.Runtime = r.runtime()
@@ -229,22 +213,19 @@ func (r *remote) adapt(c *supervisor.Client, item *supervisor.StartItem) error {
 	return nil
 }
 
-// queuesGrants reports whether the supervisor has a queue for grants.
-func (r *remote) queuesGrants() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.client != nil && r.client.Hello().Grants
-}
-
 func (r *remote) updateGrants(ctx context.Context, o grantOrder) (grantqueue.Report, error) {
 	c, err := r.connected(ctx)
 	for i := 0; i < len(o.Items) && err == nil; i++ {
 		err = r.adapt(c, &o.Items[i].Job)
 	}
-	if err != nil || !c.Hello().Grants && len(o.Items) == 0 {
+	if err != nil {
 		return grantqueue.Report{}, err
 	}
-	return c.UpdateGrants(ctx, o)
+	report, err := c.UpdateGrants(ctx, o)
+	if c.Hello().Level < core.OldestLevel && entropy.ErrorCode(err) == entropy.CodeInvalid { // it has no queue, and must still finish its jobs
+		return grantqueue.Report{}, nil
+	}
+	return report, err
 }
 
 func (r *remote) stop(ctx context.Context, stops []jobs.StopDirective) error {

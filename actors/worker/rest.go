@@ -21,7 +21,7 @@ func (p polls) wake() {
 // awaitPoll blocks while the worker is idle and the poll is not due. It reports false when the session has ended.
 // A drained worker has no claim open, so it keeps polling.
 func (s *session) awaitPoll(due <-chan struct{}) bool {
-	if s.reg.Rests && s.n.slots.used() == 0 && !s.n.directives.draining() && !s.n.triggers.active() {
+	if s.n.slots.used() == 0 && !s.n.directives.draining() && !s.n.triggers.active() {
 		select {
 		case <-due:
 		case <-s.ctx.Done():

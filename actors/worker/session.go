@@ -13,8 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/format/reasons"
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -160,9 +160,6 @@ func (n *Node) register(life context.Context, first bool) (jobs.Registered, erro
 				wait.Wait(life)
 				continue
 			}
-			for i := range held { // an older control plane would refuse a registration with these fields
-				held[i].Phase, held[i].Progress, held[i].Sample = "", nil, nil
-			}
 			d := n.describe()
 			d.Inventory = held
 			n.publishRules(life)
@@ -172,10 +169,6 @@ func (n *Node) register(life context.Context, first bool) (jobs.Registered, erro
 		ctx, cancel := context.WithTimeout(life, callTimeout)
 		reg, err := n.conf.Service.Register(ctx, *r)
 		cancel()
-		older := reasons.NoLevel(n.conf.Service)
-		if older {
-			err = explainNoAccounts(err)
-		}
 		n.publishContact(life, err)
 		if err == nil || unreachable(err) || !permanentRefusal(err, 0) { // the service is ready even if the control plane is not up yet
 			systemd.Ready(life)
@@ -184,14 +177,6 @@ func (n *Node) register(life context.Context, first bool) (jobs.Registered, erro
 			n.out.setBacklog(r.Inventory)
 			n.registered(reg)
 			return reg, nil
-		}
-		if older && n.gpus.devicesRejected(err) {
-			r = nil
-			continue
-		}
-		if older && originUnknown(err) && n.origin != (jobs.WorkerOrigin{}) {
-			n.origin, r = jobs.WorkerOrigin{}, nil
-			continue
 		}
 		n.logRefusal(err, first)
 		if !unreachable(err) {
@@ -244,8 +229,21 @@ func (n *Node) registered(reg jobs.Registered) {
 		slog.Duration("lease_ttl", reg.LeaseTTL.D()), slog.Int("held", len(reg.Held)), slog.Int("to_stop", len(stops)))
 }
 
+// aheadReason is the condition that a worker reports to a control plane of a lower level, which raises it as an alarm.
+const aheadReason = "it runs a newer release than the control plane; its jobs continue, and their results wait until you upgrade the control plane"
+
+// aheadOfControl reports whether the worker's release is newer than the control plane's. It then only renews its leases,
+// because the control plane might refuse or misread its other messages.
+func (s *session) aheadOfControl() bool { return s.reg.Level < core.Level }
+
 // run runs the session's goroutines until the session becomes stale or the node stops.
 func (s *session) run(claiming context.Context) {
+	if s.aheadOfControl() {
+		s.n.log.Warn("the worker waits for an upgrade of the control plane", slog.String("why", aheadReason))
+		s.heartbeats()
+		s.work.Wait()
+		return
+	}
 	var wg sync.WaitGroup
 	wg.Go(s.heartbeats)
 	wg.Go(s.directives)
@@ -360,35 +358,18 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 	}
 	s.n.fetches.addProgress(held)
 	for i := range held {
-		if !s.reg.Progress {
-			held[i].Phase, held[i].Progress = "", nil
-		}
-		if !s.reg.Samples {
-			held[i].Sample = nil
-		}
-		if s.reg.SaveSchedules {
-			held[i].SaveSchedule = s.n.pacer.schedule(held[i].AssignmentID)
-		}
+		held[i].SaveSchedule = s.n.pacer.schedule(held[i].AssignmentID)
 	}
 	sent := boottime.Now()
 	beat := jobs.Heartbeat{Incarnation: s.reg.Incarnation, Seq: seq, Held: held, SlotsFree: s.n.slots.free(), Load: s.load.Load()}
 	beat.Unextended, s.unextended = s.unextended, nil
 	beat.Limits = s.limits.take()
-	if s.reg.Evacuations {
-		beat.Evacuation, beat.Warnings = s.n.evac.current(), s.n.triggers.warned()
-	}
-	if unfit := s.n.unfit(); s.reg.Conditions {
-		beat.Unfit = unfit
-		if unfit == "" && beat.Load != nil && beat.Load.DiskFree < defaultMinFree {
-			beat.Load = nil // omit the load, or the control plane would infer a full disk although the checks passed
-		}
-	} else if unfit != "" && s.reg.Evacuations {
-		beat.Warnings = append([]string{unfit}, beat.Warnings...)
+	beat.Evacuation, beat.Warnings, beat.Unfit = s.n.evac.current(), s.n.triggers.warned(), s.n.unfit()
+	if s.aheadOfControl() {
+		beat.Unfit = cmp.Or(beat.Unfit, aheadReason)
 	}
 	wall := time.Now()
-	if unset := s.n.clock.Look(wall, sent); s.reg.Clocks {
-		beat.Clock = &jobs.ClockReading{At: wall.UTC(), Unset: entropy.Duration(unset)}
-	}
+	beat.Clock = &jobs.ClockReading{At: wall.UTC(), Unset: entropy.Duration(s.n.clock.Look(wall, sent))}
 	reply, err := s.sendHeartbeat(ctx, &beat)
 	if err != nil {
 		return err
@@ -406,7 +387,7 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 	if reply.Tunnels || reply.Directives.Drain {
 		s.polls.wake()
 	}
-	if s.epoch != 0 && !s.reg.FilesFollow { // an older control plane has restarted, and only a registration shows an upgrade
+	if reply.Level != s.reg.Level {
 		s.end(errChanged)
 	}
 	return nil

@@ -122,11 +122,9 @@ func (n *Node) planSetup(ctx context.Context, a *jobs.Assignment, plan *workspac
 		r.Git = a.Spec.Project.Git
 	}
 	interpreter := preferPython(&r, a.Spec.Env)
-	build := recipe.Build{Script: r.Script}
-	if n.exec.packages() {
-		if build, err = r.Build(files); err != nil {
-			return nil, err
-		}
+	build, err := r.Build(files)
+	if err != nil {
+		return nil, err
 	}
 	if err := files.addAll(&r, &build); err != nil {
 		return nil, err

@@ -9,15 +9,6 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// signals reports whether running jobs can be signaled. An older supervisor cannot do it.
-func (n *Node) signals() bool { return n.exec == nil || n.exec.signals() }
-
-func (r *remote) signals() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.client != nil && r.client.Hello().Signals
-}
-
 // signal signals a running command, and reports whether any process was signaled.
 func (r *remote) signal(ctx context.Context, s supervisor.Signal) (sent bool, err error) {
 	c, err := r.connected(ctx)

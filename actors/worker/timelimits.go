@@ -37,7 +37,7 @@ func (a *limitAnswers) take() (list []jobs.TimeLimit) {
 // applyLimits changes the time limits of running assignments. The control plane repeats a request until it has the
 // answer, so an assignment that is just starting gets its limit later. One that has ended accepts any limit.
 func (s *session) applyLimits(limits []jobs.TimeLimit) {
-	if len(limits) == 0 || !s.n.changesLimits() {
+	if len(limits) == 0 {
 		return
 	}
 	s.limits.applying.Lock()
@@ -53,8 +53,6 @@ func (s *session) applyLimits(limits []jobs.TimeLimit) {
 		}
 	}
 }
-
-func (n *Node) changesLimits() bool { return n.exec == nil || n.supervisorHello().TimeLimits }
 
 // refuseLimit returns why the allowlist forbids a time limit, or "".
 func (n *Node) refuseLimit(limit entropy.Duration) string {

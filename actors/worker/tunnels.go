@@ -2,7 +2,6 @@ package worker
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"log/slog"
 	"path/filepath"
@@ -20,8 +19,6 @@ const (
 	// clientGrace is how long a job waits for its disconnected client. It counts only while the control plane is
 	// reachable, because the client cannot reconnect otherwise.
 	clientGrace = 2 * time.Minute
-	// noTunnels is the poll interval for a control plane that does not support tunnels.
-	noTunnels = 5 * time.Minute
 	// downloadReportInterval is how often a waiting client is sent the progress of its job's download.
 	downloadReportInterval = 500 * time.Millisecond
 )
@@ -44,17 +41,12 @@ func (s *session) tunnels() {
 		}
 		if err != nil {
 			s.endIfStale(err)
-			if entropy.ErrorCode(err) == entropy.CodeNotFound {
-				s.n.log.Info("this control plane opens no tunnels: entropy run and entropy forward do not reach this worker")
-				wait.First, wait.Max = noTunnels, noTunnels
-			} else {
-				s.n.logCallError("cannot open tunnels", err)
-			}
+			s.n.logCallError("cannot open tunnels", err)
 			wait.Wait(s.ctx)
 			since = time.Now()
 			continue
 		}
-		wait = newBackoff()
+		wait.Reset()
 		s.n.noteContact()
 		for _, o := range reply.Orders {
 			if o.Probe != nil { // keep polling: the next probe may come when there is no open claim to wake the worker
@@ -152,12 +144,8 @@ func (n *Node) awaitInputs(client io.Writer, id entropy.AssignmentID) error {
 func (r *remote) attach(ctx context.Context, conn io.ReadWriteCloser, id entropy.AssignmentID) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	c, err := r.connected(ctx)
-	if err != nil {
+	if _, err := r.connected(ctx); err != nil {
 		return err
-	}
-	if !c.Hello().Consoles {
-		return olderSupervisor(c)
 	}
 	job, err := supervisor.Attach(ctx, r.conf.DataDir, id)
 	if err != nil {
@@ -195,15 +183,10 @@ func splice(conn, job io.ReadWriteCloser) {
 	<-back
 }
 
-func olderSupervisor(c *supervisor.Client) error {
-	return entropy.Errorf(entropy.CodeInvalid, "this worker's supervisor runs release %s, which cannot attach a client to a job", c.Hello().Version).
-		WithHint("restart the worker when its jobs have finished")
-}
-
 // unattended returns the interactive jobs that have no client connected.
 func (r *remote) unattended(ctx context.Context) []supervisor.Lonely {
 	c, err := r.connected(ctx)
-	if err != nil || !c.Hello().Consoles {
+	if err != nil {
 		return nil
 	}
 	list, err := c.Lonely(ctx)
@@ -211,19 +194,4 @@ func (r *remote) unattended(ctx context.Context) []supervisor.Lonely {
 		r.conf.Logger.Debug("the supervisor did not say whose clients are gone", slog.Any("error", err))
 	}
 	return list
-}
-
-// consoles reports whether the supervisor supports interactive jobs.
-func (r *remote) consoles() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.client != nil && r.client.Hello().Consoles
-}
-
-// checkConsole returns an error if the job is interactive and the supervisor does not support that.
-func (r *remote) checkConsole(spec *entropy.JobSpec) error {
-	if spec.Console == nil || r.consoles() {
-		return nil
-	}
-	return fmt.Errorf("this worker cannot attach a client to a job until it is restarted")
 }

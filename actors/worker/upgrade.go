@@ -7,17 +7,22 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // awaitSupervisor blocks while an outdated supervisor still runs jobs, and reports whether the session may claim more.
-// After replacing the supervisor it ends the session, so that the worker registers its new capabilities.
+// After replacing the supervisor it ends the session, so that the worker registers its new level.
 func (s *session) awaitSupervisor(ctx context.Context) bool {
 	r := s.n.exec
 	if r == nil {
 		return true
 	}
 	if !s.n.toldOutdated.Load() {
+		if int64(s.n.level()) != s.n.toldLevel.Load() { // the supervisor has exited, and was replaced
+			s.end(errChanged)
+			return false
+		}
 		return !r.earlier() || !s.renewSupervisor(ctx)
 	}
 	s.n.log.Warn("the worker accepts no new jobs until its running jobs finish: " +
@@ -96,8 +101,21 @@ func (r *renewal) reset() {
 	r.watched, r.until = nil, time.Time{}
 }
 
-// earlier reports whether the supervisor is of another release. It still gets the jobs that it supports, as advertised by
-// the worker's labels.
+// level returns the highest level of the jobs that both the agent and its supervisor can run. A supervisor that is too old
+// for any job counts as outdated instead, because the worker needs no upgrade.
+func (n *Node) level() int {
+	if n.exec == nil {
+		return core.Level
+	}
+	n.exec.mu.Lock()
+	defer n.exec.mu.Unlock()
+	if n.exec.client == nil { // the next supervisor runs this release
+		return core.Level
+	}
+	return min(max(n.exec.client.Hello().Level, core.OldestLevel), core.Level)
+}
+
+// earlier reports whether the supervisor is of another release. It still gets the jobs of its level.
 func (r *remote) earlier() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -105,11 +123,11 @@ func (r *remote) earlier() bool {
 		return false
 	}
 	h := r.client.Hello()
-	return h.PID != r.spawned && (!h.Homes || h.Version != r.conf.Version)
+	return h.PID != r.spawned && (h.Level != core.Level || h.Version != r.conf.Version)
 }
 
-// outdated reports whether the supervisor would run new jobs wrongly: without features of this
-// release, under the worker's account although they should have another, or with the umask,
+// outdated reports whether the supervisor would run new jobs wrongly: because its release is too
+// old, under the worker's account although they should have another, or with the umask,
 // limits or open files of an earlier agent.
 func (r *remote) outdated() bool {
 	r.mu.Lock()
@@ -118,12 +136,12 @@ func (r *remote) outdated() bool {
 		return false // not connected; the next job start reports the error
 	}
 	h := r.client.Hello()
-	return !h.Complete() || !r.supportsAccounts(&h) || r.takeover != nil && r.takeover.Impossible
+	return h.Level < core.OldestLevel || !r.supportsAccounts(&h) || r.takeover != nil && r.takeover.Impossible
 }
 
 // supportsAccounts reports whether a supervisor can run jobs under the configured accounts.
 func (r *remote) supportsAccounts(h *supervisor.Hello) bool {
-	return r.accounts.who == RunAsWorker || h.Jobs == r.jobs && (h.Homes || !hasLastingAccounts(r.accounts.who))
+	return r.accounts.who == RunAsWorker || h.Jobs == r.jobs
 }
 
 // replaceOutdated replaces an outdated or earlier supervisor if it is idle, and reports whether the

@@ -122,7 +122,7 @@ func (s *session) finishStopped() {
 		ctx, cancel := context.WithTimeout(s.ctx, stoppedUploadTimeout)
 		u := &session{n: s.n, reg: s.reg, ctx: ctx, end: s.end}
 		_ = u.finishLogs(r) // a stopped attempt does not wait for room
-		if r.outputFollows = ctx.Err() != nil && s.reg.FilesFollow && r.exit.Completion.Reason == entropy.ReasonCancel; r.outputFollows {
+		if r.outputFollows = ctx.Err() != nil && r.exit.Completion.Reason == entropy.ReasonCancel; r.outputFollows {
 			r.losses = []string{"its output was still being uploaded when it ended"}
 		}
 		r.early = u.stageEarly(r)
@@ -135,8 +135,6 @@ func (s *session) finishStopped() {
 			return
 		case late && !s.n.connected(began): // the control plane is unreachable, so the completion could not be reported either
 			s.n.out.stopped.put(r)
-		case len(r.exit.Files) > 0 && !s.reg.FilesFollow: // an older control plane takes artifacts only before the completion
-			s.n.out.uploads.put(r)
 		default:
 			s.n.out.ready.put(r)
 		}

@@ -125,16 +125,6 @@ func (a *AuthorityRecord) Apply(e core.Event) error {
 	return nil
 }
 
-// At returns the pin of the CA that was in use at t, or "" if that is the current CA.
-func (a *AuthorityRecord) At(t time.Time) (pin string) {
-	for _, f := range a.Former { // newest first
-		if t.Before(f.Until) {
-			pin = f.Pin
-		}
-	}
-	return pin
-}
-
 // CertificateRequest requests a client certificate for the holder of a token. A control plane may require one in
 // addition to the token.
 type CertificateRequest struct {

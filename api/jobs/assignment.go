@@ -37,11 +37,11 @@ type Held struct {
 	Spooled      bool              `json:"spooled,omitempty"`  // it has ended and its result waits in the spool
 	GPUs         []GPUShare        `json:"gpus,omitempty"`     // GPUs that the attempt owns while it runs
 	Phase        Phase             `json:"phase,omitempty"`    // "" while the program runs, or if the worker does not report phases
-	Progress     *Progress         `json:"progress,omitempty"` // the program's latest progress; only in heartbeats, if Registered.Progress
+	Progress     *Progress         `json:"progress,omitempty"` // the program's latest progress; only in heartbeats
 	Place        *MemberPlace      `json:"place,omitempty"`    // how other members reach this one; only in the ACK of a multi-node job
 
-	SaveSchedule *SaveSchedule `json:"save_schedule,omitempty"` // only in heartbeats, if Registered.SaveSchedules
-	Sample       *Sample       `json:"sample,omitempty"`        // only in heartbeats, if Registered.Samples
+	SaveSchedule *SaveSchedule `json:"save_schedule,omitempty"` // only in heartbeats
+	Sample       *Sample       `json:"sample,omitempty"`        // only in heartbeats
 	Ran          core.Duration `json:"ran,omitzero"`            // time since the attempt started; only in the ACK of a [Grant]
 }
 
@@ -74,34 +74,9 @@ type Registered struct {
 	// Authority increases with each phase of a CA rotation; 0 means that there has been none. A worker that last saw a
 	// different value fetches the CA by joining again.
 	Authority uint64 `json:"authority,omitempty"`
-	// Loads means that heartbeats may report the machine's load.
-	Loads bool `json:"loads,omitempty"`
-	// Progress means that heartbeats may report the progress and [Phase] of jobs.
-	Progress bool `json:"progress,omitempty"`
-	// Evacuations means that heartbeats may carry Evacuation and Warnings, and that [ReasonEvacuate] is supported.
-	Evacuations bool `json:"evacuations,omitempty"`
-	// Conditions means that heartbeats may set Heartbeat.Unfit.
-	Conditions bool `json:"conditions,omitempty"`
-	// Clocks means that heartbeats may report the worker's wall clock.
-	Clocks bool `json:"clocks,omitempty"`
-	// Rests means that an idle worker need not poll for directives and tunnel orders. When there are any, the control
-	// plane answers the worker's pending [ClaimRequest] early.
-	Rests bool `json:"rests,omitempty"`
-	// SaveSchedules means that heartbeats may report how often jobs are asked to save a checkpoint.
-	SaveSchedules bool `json:"save_schedules,omitempty"`
-	// Ahead means that claims may prefetch jobs beyond the free slots; see ClaimReply.Ahead.
-	Ahead bool `json:"ahead,omitempty"`
-	// Attachments means that completions may carry an [Attachment].
-	Attachments bool `json:"attachments,omitempty"`
-	// FilesFollow means that completions may set FilesFollow and Delivery.
-	FilesFollow bool `json:"files_follow,omitempty"`
-	// CheckpointFollows means that completions may set CheckpointFollows.
-	CheckpointFollows bool `json:"checkpoint_follows,omitempty"`
-	// Samples means that heartbeats may carry a [Sample], completions may carry a summary of the samples, and the control
-	// plane responds to [PhaseReady].
-	Samples bool `json:"samples,omitempty"`
-	// Grants means that claims may set ClaimRequest.Grants.
-	Grants bool `json:"grants,omitempty"`
+	// Level is the control plane's [core.Level], or 0 up to release 0.6.0. A worker of a higher level only renews its
+	// leases, until the control plane has been upgraded.
+	Level int `json:"level,omitempty"`
 }
 
 // HeldVerdict tells a worker what to do with an assignment that it still holds.
@@ -118,7 +93,7 @@ type ClaimRequest struct {
 	ClaimSeq    uint64        `json:"claim_seq"` // starts at 1 in each incarnation and increments with each new claim
 	Want        int           `json:"want"`      // number of assignments requested, at most MaxBatch
 	Wait        core.Duration `json:"wait"`      // how long to wait for the first, at most 60 s
-	// Ahead is how many jobs the worker asks for beyond its free slots, if Registered.Ahead. It is
+	// Ahead is how many jobs the worker asks for beyond its free slots. It is
 	// at most MaxBatch. Want may then be 0, and such a claim does not wait.
 	Ahead int `json:"ahead,omitempty"`
 	// Grants means that the worker accepts assignments that it may start without an ACK (see [Grant]), even beyond
@@ -239,7 +214,7 @@ type Completion struct {
 	Unmatched  []string  `json:"unmatched,omitempty"`
 	StartedAt  time.Time `json:"started_at"` // the worker's clock: informational
 	FinishedAt time.Time `json:"finished_at"`
-	// Attached carries a small result inline to avoid separate uploads, if Registered.Attachments. The verdict is
+	// Attached carries a small result inline to avoid separate uploads. The verdict is
 	// VerdictReupload if it cannot be stored.
 	Attached *Attachment `json:"attached,omitempty"`
 	// FilesFollow announces a second completion, which has a Delivery.
@@ -331,22 +306,22 @@ type Heartbeat struct {
 	Held        []Held `json:"held,omitempty"`
 	SlotsFree   int    `json:"slots_free"`
 	Keyring     uint64 `json:"keyring,omitempty"` // see Registration.Keyring
-	Load        *Load  `json:"load,omitempty"`    // sent only if Registered.Loads is set
+	Load        *Load  `json:"load,omitempty"`    // nil until it has been measured
 	// Authority is the latest Registered.Authority for which the worker has fetched the CA.
 	Authority uint64 `json:"authority,omitempty"`
-	// Clock is the worker's wall clock, sent if Registered.Clocks. Leases do not depend on it.
+	// Clock is the worker's wall clock. Leases do not depend on it.
 	Clock *ClockReading `json:"clock,omitempty"`
 	// Unextended lists the leases whose extra time the worker has given up since the previous heartbeat; see
 	// HeartbeatReply.Extend.
 	Unextended []core.AssignmentID `json:"unextended,omitempty"`
-	// Evacuation and Warnings are sent if Registered.Evacuations.
+	// Evacuation reports on the jobs that the worker is handing back.
 	Evacuation *Evacuation `json:"evacuation,omitempty"`
 	Warnings   []string    `json:"warnings,omitempty"`
-	// Unfit is the reason why the worker takes no jobs. It is sent only if Registered.Conditions is set.
+	// Unfit is the reason why the worker takes no jobs.
 	Unfit string `json:"unfit,omitempty"`
 	// Limits answers Directives.Limits.
 	Limits []TimeLimit `json:"limits,omitempty"`
-	// Unknown lists the attempts that got VerdictNotFound, while the worker keeps their files. Release 0.4.0 refuses it.
+	// Unknown lists the attempts that got VerdictNotFound, while the worker keeps their files.
 	Unknown []UnknownJob `json:"unknown,omitempty"`
 }
 
@@ -363,7 +338,8 @@ type HeartbeatReply struct {
 	Keyring    uint64       `json:"keyring,omitempty"`   // see Registered.Keyring
 	Gossip     *core.Gossip `json:"gossip,omitempty"`    // as Registered.Gossip: it changes with the control plane's address
 	Authority  uint64       `json:"authority,omitempty"` // see Registered.Authority
-	Tunnels    bool         `json:"tunnels,omitempty"`   // tunnel orders are pending; see Registered.Rests
+	Tunnels    bool         `json:"tunnels,omitempty"`   // tunnel orders are pending, for an idle worker that does not poll for them
+	Level      int          `json:"level,omitempty"`     // as Registered.Level: it changes with an upgrade
 
 	// Deduct is the time that the worker must subtract from the leases that this reply renews. It is 0 unless the
 	// control plane's disk is full. Heartbeats are then not persisted, so after a restart the control plane could

@@ -52,9 +52,6 @@ type Directory struct {
 	Network bool   `json:"network,omitempty"`     // it is on a network file system
 }
 
-// LabelBatch is the label of workers that run jobs with [Batch]; its value is "yes".
-const LabelBatch = "entropy.batch"
-
 const (
 	maxBatchText     = 4096 // bytes of a path, a comment or a variable
 	maxBatchExcluded = 10_000
@@ -148,7 +145,6 @@ type DirectoryProbe struct {
 type DirectoryReport struct {
 	Workers   []DirectoryAccess `json:"workers"`              // workers that responded in time, ordered by ID
 	NoRequeue bool              `json:"no_requeue,omitempty"` // the policy makes --no-requeue the default of sbatch
-	Outdated  []core.WorkerID   `json:"outdated,omitempty"`   // workers that would run the job with an older release's behavior
 	Lasting   bool              `json:"lasting,omitempty"`    // always true; clients of 0.6.0 require it
 	Here      bool              `json:"here,omitempty"`       // always true; clients of 0.6.0 require it
 }

@@ -10,10 +10,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
 
-// LabelSignals is the label of workers that can signal running jobs; its value is "yes".
-// A job with a checkpoint signal or interval runs on no other worker.
-const LabelSignals = "signals"
-
 // checkpointSignals lists the signals that may ask a job to save a checkpoint. It excludes SIGTERM, which stops a job,
 // and SIGINT, for which many runtimes install a handler that exits.
 var checkpointSignals = []string{"SIGUSR1", "SIGUSR2", "SIGHUP"}
@@ -25,9 +21,6 @@ func (p *CheckpointPolicy) SignalName() string {
 	}
 	return "SIG" + strings.TrimPrefix(strings.ToUpper(p.Signal), "SIG")
 }
-
-// paced reports whether the policy needs a worker that tells the job when to save.
-func (p *CheckpointPolicy) paced() bool { return p != nil && (p.Signal != "" || p.Interval != 0) }
 
 // validatePace checks the checkpoint signal and interval. The spec must have a checkpoint policy.
 func (s *JobSpec) validatePace(bad plain.Report) {

@@ -29,8 +29,5 @@ func TestCheckpointSignal(t *testing.T) {
 		if err := s.Validate(); (err == nil) != c.valid {
 			t.Errorf("%+v: %v", c, err)
 		}
-		if s.Matches(nil) || !s.Matches(map[string]string{LabelSignals: "yes"}) {
-			t.Errorf("%+v does not require a worker that can signal it", c)
-		}
 	}
 }

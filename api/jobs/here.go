@@ -1,9 +1,6 @@
 package jobs
 
 import (
-	"path"
-	"strings"
-
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
@@ -21,18 +18,6 @@ type Here struct {
 	// Declined identifies files of dependencies that the submitter has fetched and then changed or deleted, so that the
 	// job does not inherit them. The format is internal.
 	Declined string `json:"declined,omitempty"`
-}
-
-// LabelHere is the label of workers that run jobs with [Here]; its value is "yes".
-const LabelHere = "entropy.here"
-
-// needsHereLabel reports whether u, which may be nil, is a recipe that workers without [LabelHere] do not know.
-func (u *Setup) needsHereLabel() bool {
-	if u == nil || strings.Contains(strings.ReplaceAll(u.Command, ", ", ","), " ") {
-		return false
-	}
-	file := path.Base(u.Command)
-	return u.Command == "setup.py" || file == "package.json" || file == "package-lock.json" || strings.HasSuffix(file, "]")
 }
 
 func (s *JobSpec) validateHere(bad plain.Report) {

@@ -116,8 +116,6 @@ func (s *JobSpec) validateConsole(bad plain.Report) {
 	case a == nil:
 	case s.Handler != "":
 		bad("console and handler are mutually exclusive: a Go handler has no standard input or output")
-	case s.Require[LabelConsole] == "":
-		bad("console needs require %s=yes, so that the job runs only on workers that support it", LabelConsole)
 	case a.Rows < 0 || a.Rows > 65535 || a.Cols < 0 || a.Cols > 65535:
 		bad("console: invalid terminal size of %d rows and %d columns; at most 65535 are allowed", a.Rows, a.Cols)
 	}

@@ -15,9 +15,6 @@ import (
 // is the name of a Secret of the job's tenant.
 const SecretFile = "file:"
 
-// LabelSecrets is the label of workers that support secrets; its value is "yes". Jobs with secrets run only on them.
-const LabelSecrets = "secrets"
-
 const (
 	// MaxSecret is the maximum size of a secret in bytes, half of Linux's limit on an environment variable.
 	MaxSecret = 64 << 10
@@ -61,40 +58,4 @@ func (s *JobSpec) validateSecrets(bad plain.Report) {
 			bad("secrets: %q must name a file on the worker by its absolute path, such as %s/etc/lab/hf.token", plain.Cut(ref), SecretFile)
 		}
 	}
-}
-
-// required returns s.Require plus the worker labels implied by the features that the job uses.
-func (s *JobSpec) required() map[string]string {
-	if !s.Actor && s.Batch == nil && s.Here == nil && s.Pool == nil && len(s.Secrets) == 0 && s.Nodes == nil && !s.Checkpoint.paced() && !s.NeedsTrees() {
-		return s.Require
-	}
-	own := make(map[string]string, 2)
-	if len(s.Secrets) > 0 {
-		own[LabelSecrets] = "yes"
-	}
-	if s.Actor {
-		own[LabelActors] = "yes"
-	}
-	if s.Batch != nil {
-		own[LabelBatch] = "yes"
-	}
-	if s.Here != nil || s.Setup.needsHereLabel() {
-		own[LabelHere] = "yes"
-	}
-	if s.Pool != nil {
-		own[LabelPools] = "yes"
-	}
-	if s.Pool != nil && s.Actor {
-		own[LabelReuse] = "yes"
-	}
-	if s.NeedsTrees() {
-		own[LabelTrees] = "yes"
-	}
-	if s.Nodes != nil {
-		own[LabelNodes] = "yes"
-	}
-	if s.Checkpoint.paced() {
-		own[LabelSignals] = "yes"
-	}
-	return overlay(s.Require, own)
 }

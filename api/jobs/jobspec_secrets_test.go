@@ -29,20 +29,3 @@ func TestReferencesOfSecrets(t *testing.T) {
 		}
 	}
 }
-
-// proves that a job with secrets is not offered to an older worker, which would start it without them.
-func TestSecretsNeedANewWorker(t *testing.T) {
-	spec := jobs.JobSpec{Command: []string{"true"}, Secrets: map[string]string{"A": "a"}, AnyOf: []jobs.Need{{Require: map[string]string{"x": "y"}}, {}}}
-	old := &jobs.Worker{Labels: map[string]string{"x": "y"}}
-	now := &jobs.Worker{Labels: map[string]string{jobs.LabelSecrets: "yes"}}
-	demand := spec.Demand()
-	again := demand.Spec() // the spec as it is rebuilt after a restart
-	for _, s := range []*jobs.JobSpec{&spec, &again} {
-		if old.Offers(s) || s.Matches(old.Labels) || !now.Offers(s) || !s.Matches(now.Labels) {
-			t.Errorf("%+v: older worker %v, newer %v", s, old.Offers(s), now.Offers(s))
-		}
-	}
-	if spec.RequireKey() != again.RequireKey() || spec.RequireKey() == (&jobs.JobSpec{}).RequireKey() {
-		t.Errorf("its key is %q, and %q after a restart", spec.RequireKey(), again.RequireKey())
-	}
-}

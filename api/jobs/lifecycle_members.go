@@ -114,7 +114,7 @@ func (t *Attempt) decisive() (rank int) {
 func (j *Job) conclude(fleet fleetView, now time.Time) Decision {
 	t := j.attempt(j.Lease.AssignmentID)
 	rank := t.decisive()
-	first := &t.Members[0] // a worker of an earlier release never sets Decisive
+	first := &t.Members[0]
 	settled := j.Spec.Nodes.Launch == LaunchFirst && (first.End == EndSucceeded || first.End == EndFailed && first.Decisive)
 	requeued := j.Spec.Batch != nil && first.Reason == ReasonPreempt && t.Members[rank].Reason == ReasonTimeout
 	if settled || requeued { // member 0 alone determines the outcome

@@ -38,8 +38,6 @@ const (
 const (
 	// MaxMembers bounds Nodes.Most.
 	MaxMembers = 256
-	// LabelNodes is the label of workers that take part in jobs on several hosts; its value is "yes".
-	LabelNodes = "nodes"
 	// DefaultJoinTimeout is the default [JobSpec].AckTimeout of a multi-node job, whose members ACK only after fetching
 	// their inputs.
 	DefaultJoinTimeout = 10 * time.Minute

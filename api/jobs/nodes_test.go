@@ -215,7 +215,7 @@ func TestMembersNeedTheirHosts(t *testing.T) {
 	for fleet, excluded := range map[int]int{3: 0, 4: 1} {
 		workers := func(yield func(*jobs.Worker) bool) {
 			for i := range fleet {
-				w := &jobs.Worker{ID: core.WorkerID(fmt.Sprint("w", i)), Slots: 1, Labels: map[string]string{jobs.LabelNodes: "yes"}}
+				w := &jobs.Worker{ID: core.WorkerID(fmt.Sprint("w", i)), Slots: 1}
 				if !yield(w) {
 					return
 				}
@@ -244,7 +244,7 @@ func TestMembersNeedTheirHosts(t *testing.T) {
 }
 
 func TestPlaces(t *testing.T) {
-	w := &jobs.Worker{ID: "w", Slots: 6, Labels: map[string]string{jobs.LabelNodes: "yes"}, Resources: jobs.Resources{jobs.ResourceCPU: 4000, jobs.ResourceGPU: 2000}}
+	w := &jobs.Worker{ID: "w", Slots: 6, Resources: jobs.Resources{jobs.ResourceCPU: 4000, jobs.ResourceGPU: 2000}}
 	for _, c := range []struct {
 		ask   jobs.Resources
 		share bool

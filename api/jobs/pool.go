@@ -16,12 +16,6 @@ type Pool struct {
 	MaxRunning int    `json:"max_running,omitempty"` // how many of the pool's calls may run at once; 0 means no limit
 }
 
-// LabelPools is the label of workers that run jobs with a [Pool]; its value is "yes".
-const LabelPools = "entropy.pools"
-
-// LabelReuse is the label of workers that run named actors with a [Pool]; its value is "yes".
-const LabelReuse = "entropy.reuse"
-
 // maxGrantedData bounds the bytes of a granted call's own inputs, which its worker may have to download first.
 const maxGrantedData = 4 << 20
 

@@ -49,10 +49,6 @@ const (
 	MaxSetupSize   = 16 << 10 // bytes of Setup.Command
 )
 
-// LabelTrees is the label of workers that support projects, input trees, setups and the
-// results of other jobs as inputs; its value is "yes".
-const LabelTrees = "trees"
-
 // Trees returns the project, if there is one, and the input trees.
 func (s *JobSpec) Trees() []Tree {
 	if s.Project == nil {
@@ -97,7 +93,7 @@ func (s *JobSpec) CountInputs() int {
 	return n
 }
 
-// NeedsTrees reports whether only a worker with [LabelTrees] can run the job.
+// NeedsTrees reports whether the job has a project, a setup, or directories among its inputs.
 func (s *JobSpec) NeedsTrees() bool {
 	return s.Project != nil || s.Setup != nil || len(s.InputTrees) > 0 || s.TakesResults()
 }

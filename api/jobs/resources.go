@@ -197,12 +197,8 @@ func (s *JobSpec) Matches(labels map[string]string) bool { return carries(labels
 func (n *Need) Matches(labels map[string]string) bool { return carries(labels, n.Require) }
 
 func carries(labels, require map[string]string) bool {
-	for k, want := range require {
-		if got, ok := labels[k]; !ok || got != want {
-			return false
-		}
-	}
-	return true
+	w := Worker{ID: core.WorkerID(labels[LabelWorker]), Labels: labels}
+	return w.Carries(require)
 }
 
 // RequireKey returns a canonical encoding of the labels that [JobSpec.Matches] requires, so that the scheduler can
@@ -280,10 +276,7 @@ type Demand struct {
 	Nodes          *Nodes            `json:"nodes,omitempty"`
 	Array          *ArrayMember      `json:"array,omitempty"` // set only for an array with MaxRunning; omits the index
 	Pool           *Pool             `json:"pool,omitempty"`
-
-	// NewFileRules is set if the job's inputs or artifact patterns need a worker newer than release 0.1.0. It is
-	// derived from the spec and is not stored.
-	NewFileRules bool `json:"-"`
+	Actor          bool              `json:"actor,omitempty"`
 }
 
 // Demand extracts the scheduling requirements of s. The result shares its maps with s.
@@ -294,17 +287,12 @@ func (s *JobSpec) Demand() Demand {
 	}
 	return Demand{Require: s.required(), Resources: s.Resources, GPU: s.GPU, GPUMemory: s.GPUMemory,
 		AnyOf: s.AnyOf, Image: s.Image, Handler: s.Handler, Priority: s.Priority,
-		Preemptible: s.Preemptible, ConcurrencyKey: s.ConcurrencyKey, RunTimeout: s.RunTimeout, Nodes: s.Nodes, Array: limited, Pool: s.Pool,
-		NewFileRules: s.needsNewFileRules()}
+		Preemptible: s.Preemptible, ConcurrencyKey: s.ConcurrencyKey, RunTimeout: s.RunTimeout, Nodes: s.Nodes, Array: limited, Pool: s.Pool, Actor: s.Actor}
 }
 
 // Spec returns a spec that contains only the requirements in d. It shares its maps with d.
 func (d *Demand) Spec() JobSpec {
-	var artifacts []string
-	if d.NewFileRules {
-		artifacts = []string{"**"} // a placeholder pattern that needs the new file rules
-	}
-	return JobSpec{Artifacts: artifacts, Require: d.Require, Resources: d.Resources, GPU: d.GPU,
+	return JobSpec{Require: d.Require, Resources: d.Resources, GPU: d.GPU,
 		GPUMemory: d.GPUMemory, AnyOf: d.AnyOf, Image: d.Image, Handler: d.Handler, Priority: d.Priority,
 		Preemptible: d.Preemptible, ConcurrencyKey: d.ConcurrencyKey, RunTimeout: d.RunTimeout, Nodes: d.Nodes, Array: d.Array, Pool: d.Pool}
 }

@@ -7,9 +7,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 )
 
-// LabelActors is the label of workers that run actors and deliver signals; its value is "yes".
-const LabelActors = "actors"
-
 // Limits of a job tree.
 const (
 	MaxDepth = 8       // ancestors of one job

@@ -17,10 +17,6 @@ type Console struct {
 	Cols int  `json:"cols,omitempty"`
 }
 
-// LabelConsole is the label of workers that run jobs with [Console]; its value is
-// "yes". Such a job requires it, so that no older worker gets it.
-const LabelConsole = "console"
-
 // TunnelService connects a client to a port on a job's worker, or to the standard streams of a job with [Console].
 // Tunnels carry the frames of internal/tunnel. Client and the control plane implement it.
 type TunnelService interface {

@@ -3,6 +3,7 @@ package jobs
 import (
 	"encoding/json"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
@@ -60,7 +61,7 @@ const MaxPastNonces = 8
 
 // Schedulable reports whether the worker may be given work.
 func (w *Worker) Schedulable() bool {
-	return w.State == WorkerAlive && !w.Draining && !w.Quarantined && w.Evacuating == "" && w.Unfit == ""
+	return w.State == WorkerAlive && !w.Draining && !w.Quarantined && w.Evacuating == "" && w.Unfit == "" && !w.TooOld()
 }
 
 // Capacity returns how many jobs the worker may run at once: its slots, or one on
@@ -83,12 +84,16 @@ const LabelContainer = "container"
 // worker's name, so a job that requires it runs on that worker only.
 const LabelWorker = "entropy.worker"
 
-// Carries reports whether the worker has all the required labels, [LabelWorker] included.
+// Carries reports whether the worker has all the required labels, [LabelWorker] and [LabelLevel] included.
 func (w *Worker) Carries(require map[string]string) bool {
 	for k, want := range require {
 		got, ok := w.Labels[k]
-		if k == LabelWorker {
+		switch k {
+		case LabelWorker:
 			got, ok = string(w.ID), true
+		case LabelLevel:
+			level, err := strconv.Atoi(want)
+			got, ok = want, err == nil && w.Level() >= level
 		}
 		if !ok || got != want {
 			return false
@@ -97,13 +102,13 @@ func (w *Worker) Carries(require map[string]string) bool {
 	return true
 }
 
-// Offers reports whether the worker could run the job if it were idle. The worker must have the handler or a container
-// runtime if needed, support the job's inputs and artifact patterns, and meet one of [JobSpec.Needs].
+// Offers reports whether the worker could run the job if it were idle. The worker must have the job's handler or run
+// commands, have a container runtime if needed, and meet one of [JobSpec.Needs].
 func (w *Worker) Offers(s *JobSpec) bool {
-	if s.Handler != "" && !slices.Contains(w.Handlers, s.Handler) {
+	if s.Handler != "" && !slices.Contains(w.Handlers, s.Handler) || s.Handler == "" && !w.RunsCommands() {
 		return false
 	}
-	if s.Image != "" && w.Labels[LabelContainer] == "" || w.hasOldFileRules() && s.needsNewFileRules() {
+	if s.Image != "" && w.Labels[LabelContainer] == "" {
 		return false
 	}
 	return slices.ContainsFunc(s.Needs(), func(n Need) bool { return w.Carries(n.Require) && w.Resources.Fits(n.Resources) && n.hasGPUs(w) })

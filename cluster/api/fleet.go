@@ -64,10 +64,7 @@ func (s *Server) metrics(w *response, r *http.Request) error {
 
 // healthz is the liveness check. It does not call the service, so that a control plane is not restarted merely
 // for being busy.
-func (s *Server) healthz(w *response, r *http.Request) error {
-	if s.conf.Pair != nil {
-		s.reach.noteSearch(r)
-	}
+func (s *Server) healthz(w *response, _ *http.Request) error {
 	return answer(w, http.StatusOK, map[string]string{"status": "ok"})
 }
 

@@ -67,18 +67,13 @@ func (s *Server) jobSecrets(w *response, r *http.Request) error {
 	return w.result(s.secretsOf(r.Context(), body))
 }
 
-// secretsOf returns the secrets of an assignment of the calling worker. For an actor job, they include the addresses of
-// both control planes of a pair, because workers of earlier releases ignore [service.HeaderPlanes].
+// secretsOf returns the secrets of an assignment of the calling worker.
 func (s *Server) secretsOf(ctx context.Context, held entropy.Held) (auth.SecretValues, error) {
 	secrets, err := s.secrets()
 	if err != nil {
 		return auth.SecretValues{}, err
 	}
-	reply, err := secrets.JobSecrets(ctx, held)
-	if planes := addressesOf(s.conf.Pair); planes != "" && reply.Values[jobs.EnvToken] != nil {
-		reply.Values[jobs.EnvServer] = []byte(planes)
-	}
-	return reply, err
+	return secrets.JobSecrets(ctx, held)
 }
 
 // addTokens adds the tokens of the named actors that have no other secrets, so that a wake needs one request less.

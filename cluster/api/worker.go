@@ -21,7 +21,7 @@ func readWorker(w *response, r *http.Request, limit int64, v any) error {
 // registerWorker registers a worker. The name and key come from the credential, and the body must match them.
 func (s *Server) registerWorker(w *response, r *http.Request) error {
 	var reg jobs.Registration
-	if err := readWorker(w, r, batchBody, &reg); err != nil {
+	if err := readFromAnyLevel(w, r, batchBody, &reg); err != nil {
 		return err
 	}
 	p := core.PrincipalFrom(r.Context())
@@ -55,7 +55,7 @@ func (s *Server) registerWorker(w *response, r *http.Request) error {
 			}
 		}
 	}
-	return answer(w, http.StatusOK, reply)
+	return answer(w, http.StatusOK, withFlags(reply))
 }
 
 // clampWait limits d to the range from 0 to MaxWait.
@@ -113,13 +113,11 @@ func (s *Server) refuse(w *response, r *http.Request) error {
 
 func (s *Server) heartbeat(w *response, r *http.Request) error {
 	var body jobs.Heartbeat
-	if err := readWorker(w, r, 4*batchBody, &body); err != nil {
+	if err := readFromAnyLevel(w, r, 4*batchBody, &body); err != nil {
 		return err
 	}
 	if s.conf.Pair != nil {
-		if err := s.reach.noteHeartbeat(r, body.Incarnation); err != nil {
-			return err
-		}
+		s.reach.noteHeartbeat(r)
 	}
 	reply, err := s.conf.Worker.Heartbeat(r.Context(), body)
 	if err != nil {

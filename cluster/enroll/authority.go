@@ -86,18 +86,6 @@ func (a *Authority) addCurrentCA(answer *auth.Joined) {
 	answer.Authority = a.record.Version
 }
 
-// addOriginalCA sets the CA in a join response to the one under which the worker first joined. Workers of earlier releases
-// reject any other CA. They need no other, because the current CA chains to theirs.
-func (a *Authority) addOriginalCA(answer *auth.Joined, joined time.Time) {
-	answer.Authority = 0
-	a.mu.Lock()
-	pin := a.record.At(joined)
-	a.mu.Unlock()
-	if old := a.Certificate(pin); old != "" && answer.CA != "" {
-		answer.CA = old
-	}
-}
-
 // version returns the CA version, which increases whenever a CA rotation starts or finishes.
 func (a *Authority) version() uint64 {
 	a.versionMu.Lock()

@@ -28,7 +28,7 @@ func pinOf(t *testing.T, text string) string {
 }
 
 // proves S-3: each phase of a CA rotation is idempotent, records who requested it, and takes effect only once it is
-// journaled. A worker of an earlier release is given the CA that it already knows; other workers get the current one.
+// journaled. A worker that joins again gets the current CA.
 func TestAuthorityIsRotated(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 11, 20, 12, 0, 0, 0, time.UTC)
@@ -75,12 +75,7 @@ func TestAuthorityIsRotated(t *testing.T) {
 	if n := len(j.events[core.Entity(auth.KindAuthority, auth.AuthorityID)]); n != 2 {
 		t.Errorf("%d events are journaled, want 2", n)
 	}
-	earlier, err := ts.Join(ctx, who)
-	if err != nil || pinOf(t, earlier.CA) != first || earlier.Authority != 0 || pinOf(t, joined.CA) != first {
-		t.Errorf("a worker that follows no rotation: %+v %v", earlier, err)
-	}
-	who.Authority = 2
-	if told, err := ts.Join(ctx, who); err != nil || pinOf(t, told.CA) != ended.Pin || told.Authority != 2 {
+	if told, err := ts.Join(ctx, who); err != nil || pinOf(t, joined.CA) != first || pinOf(t, told.CA) != ended.Pin || told.Authority != 2 {
 		t.Errorf("a worker that follows it: %+v %v", told, err)
 	}
 	if told, err := ts.Join(ctx, api.Joining{Token: made.ID, Worker: "w2", KeyHash: identity.Hash("w2's")}); err != nil || pinOf(t, told.CA) != ended.Pin {

@@ -36,9 +36,6 @@ func (ts *Tokens) join(ctx context.Context, who api.Joining) (auth.Joined, error
 		return auth.Joined{}, ts.refuse(ctx, who, errKeyRevoked(who.Worker))
 	case known == who.KeyHash:
 		ts.conf.Keyring.recordVersion(who.Worker, who.Keyring)
-		if e := ts.enrolled[who.Worker]; who.Authority == 0 && e != nil {
-			ts.conf.Authority.addOriginalCA(&answer, e.JoinedAt)
-		}
 		return answer, nil // a repeat: the first response was lost, or the worker is refreshing its data
 	case known != "":
 		return auth.Joined{}, ts.refuse(ctx, who,

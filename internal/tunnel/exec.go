@@ -2,9 +2,6 @@ package tunnel
 
 import "github.com/entropy-fabric/entropy"
 
-// LabelExec is the label of workers that run commands beside a job; its value is "yes".
-const LabelExec = "entropy.exec"
-
 // ExitStream is the stream that follows standard output and standard error in the tunnel of a command beside a job.
 // It carries one [Exit] as JSON.
 const ExitStream = 2

@@ -52,18 +52,7 @@ func (r *Reader) EachQueued(ctx context.Context, f func(QueuedJob) error) error 
 		word + `) AS line` +
 		pending + strconv.Itoa(queueRows) + `) HAVING count(*) > 0 LIMIT ?2`
 	kinds := make(queuedKinds)
-	newFiles, err := r.queuedWithNewFileRules(ctx)
-	if err != nil {
-		return err
-	}
-	each := func(q QueuedJob) error {
-		if newFiles[q.ID] {
-			d := *q.Demand
-			d.NewFileRules, q.Demand = true, &d
-		}
-		return f(q)
-	}
-	return scan(ctx, r, sql, 1, func(lines string) error { return kinds.each(lines, each) },
+	return scan(ctx, r, sql, 1, func(lines string) error { return kinds.each(lines, f) },
 		func(row []driver.Value) (string, error) { return str(row[1]), nil })
 }
 

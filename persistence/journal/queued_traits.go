@@ -16,6 +16,10 @@ type QueuedTraits struct {
 	AllowsRetry bool
 }
 
+// maxExamined limits how many specs of pending jobs are read at startup, because reading a million would take longer
+// than the rest of startup.
+const maxExamined = 10_000
+
 // QueuedTraits returns the traits of the oldest pending jobs, at most maxExamined.
 func (r *Reader) QueuedTraits(ctx context.Context) (map[entropy.JobID]QueuedTraits, error) {
 	sql := `SELECT j.id, ifnull(j.name, ''), ifnull(json_extract(` + fullSpec + `, '$.array.of'), ''),

@@ -180,6 +180,9 @@ func (v *verifier) finish(p *replay) {
 	}
 }
 
+// levelsFormat is the first journal format whose demands lack the labels of features.
+const levelsFormat = 14
+
 // compareJob compares every column that is derived from the job.
 func (v *verifier) compareJob(p *replay) error {
 	want, err := newJobRow(p.job, nil, 0, nil)
@@ -213,7 +216,7 @@ func (v *verifier) compareJob(p *replay) error {
 		{"demand", want.demand}, {"created_ms", want.created}, {"eligible_ms", want.eligible.value()}, {"wake_ms", want.wake.value()},
 		{"finished_ms", want.finished.value()}, {"spec", want.spec},
 	} {
-		if row[i] != col.want {
+		if row[i] != col.want && (col.name != "demand" || v.format >= levelsFormat) {
 			v.problem(p.lastSeq, p.name, "job.%s is stored as %v, a replay gives %v", col.name, row[i], col.want)
 		}
 	}

@@ -31,7 +31,7 @@ func (k *Checker) Busy(now time.Time, limit time.Duration, ready func(entropy.Wo
 
 // freeSlots returns how many of a worker's ordinary slots and actor slots could take a job.
 func (k *Checker) freeSlots(w *jobs.Worker) (ordinary, forActors int) {
-	if w.Draining || w.Quarantined || w.Unfit != "" {
+	if w.Draining || w.Quarantined || w.Unfit != "" || w.TooOld() {
 		return 0, 0
 	}
 	ordinary, forActors = w.Capacity(), actorslots.Usable(w)
@@ -57,5 +57,5 @@ func needsOnlyASlot(j *entropy.Job, w *jobs.Worker) bool {
 	case s.ConcurrencyKey != "", s.Nodes != nil, len(s.Resources)+len(s.AnyOf) > 0, s.Array != nil && s.Array.MaxRunning > 0:
 		return false
 	}
-	return s.Matches(w.Labels) && (s.Handler == "" || slices.Contains(w.Handlers, s.Handler))
+	return s.Matches(w.Labels) && (s.Handler == "" && w.RunsCommands() || slices.Contains(w.Handlers, s.Handler))
 }

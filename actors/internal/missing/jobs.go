@@ -23,26 +23,6 @@ const maxPerWorker = 1000
 type Jobs struct {
 	mu       sync.Mutex
 	reported map[entropy.WorkerID][]jobs.UnknownJob
-	refused  map[entropy.WorkerID][]refusal
-}
-
-// refusal is a refused result that its worker has not reported.
-type refusal struct {
-	jobs.UnknownJob
-	overdue bool // a heartbeat has passed; the first may have been sent before the worker knew
-}
-
-// Refused notes a result that got VerdictNotFound. Workers up to release 0.4.0 send no report of it, but go on listing it as held.
-func (u *Jobs) Refused(w entropy.WorkerID, c *jobs.Completion) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if u.refused == nil {
-		u.refused = make(map[entropy.WorkerID][]refusal)
-	}
-	list := u.refused[w]
-	if len(list) < maxPerWorker && !slices.ContainsFunc(list, func(j refusal) bool { return j.AssignmentID == c.AssignmentID }) {
-		u.refused[w] = append(list, refusal{UnknownJob: jobs.UnknownJob{JobID: c.JobID, AssignmentID: c.AssignmentID, Outcome: c.Outcome}})
-	}
 }
 
 // Heard replaces a worker's report with that of its heartbeat.
@@ -52,20 +32,7 @@ func (u *Jobs) Heard(w entropy.WorkerID, h *jobs.Heartbeat) {
 	if u.reported == nil {
 		u.reported = make(map[entropy.WorkerID][]jobs.UnknownJob)
 	}
-	if list := u.refused[w]; len(list) > 0 {
-		u.refused[w] = slices.DeleteFunc(list, func(j refusal) bool {
-			return !slices.ContainsFunc(h.Held, func(x entropy.Held) bool { return x.AssignmentID == j.AssignmentID }) ||
-				slices.ContainsFunc(h.Unknown, func(x jobs.UnknownJob) bool { return x.AssignmentID == j.AssignmentID })
-		})
-	}
 	u.reported[w] = slices.Clone(h.Unknown[:min(len(h.Unknown), maxPerWorker)])
-	for i := range u.refused[w] {
-		j := &u.refused[w][i]
-		if j.overdue {
-			u.reported[w] = append(u.reported[w], j.UnknownJob)
-		}
-		j.overdue = true
-	}
 }
 
 // Alarms returns an alarm for each unknown job of a tenant, or of all tenants if it is "".
@@ -99,10 +66,7 @@ func jobAlarm(w entropy.WorkerID, j *jobs.UnknownJob) service.Alarm {
 	}
 	a := alarms.New(alarms.UnknownJob, fmt.Sprintf("%s/%.200s/%.200s", w, j.Tenant, j.AssignmentID),
 		"%s %s on worker %s, and the cluster has no record of that run, as after a restore", job, end, w)
-	a.Hint = "upgrade the worker to see where it keeps the output and files"
-	if j.Directory != "" {
-		a.Hint = fmt.Sprintf("its output and files stay there in %.1000s until %s", j.Directory, j.Until.UTC().Format("2006-01-02 15:04 MST"))
-	}
+	a.Hint = fmt.Sprintf("its output and files stay there in %.1000s until %s", j.Directory, j.Until.UTC().Format("2006-01-02 15:04 MST"))
 	if j.More > 0 {
 		a.Hint += fmt.Sprintf("; the worker's log names %d more of this tenant", j.More)
 	}

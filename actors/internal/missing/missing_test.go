@@ -121,23 +121,3 @@ func TestMissingGPUs(t *testing.T) {
 		t.Error("a drained GPU has returned to service")
 	}
 }
-
-func TestUnknownJobsOfAnOldWorkerAreHiddenFromUsers(t *testing.T) {
-	var u Jobs
-	m := newMachine(t)
-	workers := []entropy.WorkerInfo{m.WorkerInfo}
-	u.Refused("w", &jobs.Completion{JobID: "j", AssignmentID: "a"})
-	held := []entropy.Held{{JobID: "j", AssignmentID: "a", Spooled: true}}
-	u.Heard("w", &jobs.Heartbeat{Held: held})
-	if all := u.Alarms(workers, "", m.now); all != nil {
-		t.Errorf("before the worker could report it: %v", all)
-	}
-	u.Heard("w", &jobs.Heartbeat{Held: held})
-	if all, own := u.Alarms(workers, "", m.now), u.Alarms(workers, "lab", m.now); len(all) != 1 || len(own) != 0 {
-		t.Errorf("an admin sees %v, and a user %v", all, own)
-	}
-	u.Heard("w", &jobs.Heartbeat{Held: held, Unknown: []jobs.UnknownJob{{JobID: "j", AssignmentID: "a", Tenant: "lab"}}})
-	if all, own := u.Alarms(workers, "", m.now), u.Alarms(workers, "lab", m.now); len(all) != 1 || len(own) != 1 {
-		t.Errorf("after a report, an admin sees %v, and a user %v", all, own)
-	}
-}

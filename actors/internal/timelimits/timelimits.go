@@ -10,9 +10,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-// Label is the label of workers that can change the time limit of a running attempt; its value is "yes".
-const Label = "entropy.time-limits"
-
 // Pending indexes the unanswered limits by worker. The zero value is empty. It is safe for concurrent use.
 type Pending struct {
 	mu      sync.Mutex

@@ -174,7 +174,6 @@ func TestActorSlotBesideAReservation(t *testing.T) {
 	for name, spec := range map[string]entropy.JobSpec{"large": {}, "wide": {Nodes: &entropy.Nodes{Most: 1}}} {
 		l := fullLab(t, entropy.Policy{})
 		w := l.setActorSlots("w", 1)
-		w.Labels[jobs.LabelNodes] = "yes"
 		l.p.SetWorker(w)
 		spec.Tenant, spec.Resources = "other", entropy.Resources{"cpu": 2 * entropy.Unit, "mem": 90}
 		l.submit(name, time.Hour, spec)

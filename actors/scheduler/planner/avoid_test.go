@@ -27,7 +27,7 @@ func newYard(t *testing.T, workers ...entropy.WorkerID) *yard {
 	y := &yard{T: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), jobs: map[entropy.JobID]*entropy.Job{}}
 	y.Planner = planner.New(new(entropy.Policy), y.now)
 	for _, w := range workers {
-		y.SetWorker(&jobs.Worker{ID: w, State: jobs.WorkerAlive, Slots: 1, Labels: map[string]string{jobs.LabelActors: "yes"}})
+		y.SetWorker(&jobs.Worker{ID: w, State: jobs.WorkerAlive, Slots: 1})
 	}
 	return y
 }
@@ -165,7 +165,7 @@ func (y *yard) failTwice(s entropy.JobSpec) {
 }
 
 func actorWorker(id entropy.WorkerID) *jobs.Worker {
-	return &jobs.Worker{ID: id, State: jobs.WorkerAlive, Slots: 1, Labels: map[string]string{jobs.LabelActors: "yes"}}
+	return &jobs.Worker{ID: id, State: jobs.WorkerAlive, Slots: 1}
 }
 
 func (y *yard) drain(id entropy.WorkerID) {
@@ -261,7 +261,7 @@ func TestAMultiNodeRetryAvoidsAWorkerOnlyIfOthersSuffice(t *testing.T) {
 		y := newYard(t)
 		var ready []planner.Ready
 		for _, w := range append([]entropy.WorkerID{"bad"}, c.others...) {
-			y.SetWorker(&jobs.Worker{ID: w, State: jobs.WorkerAlive, Slots: 1, Labels: map[string]string{jobs.LabelNodes: "yes"}})
+			y.SetWorker(&jobs.Worker{ID: w, State: jobs.WorkerAlive, Slots: 1})
 			ready = append(ready, planner.Ready{Worker: w, Want: 1})
 		}
 		y.submit(1, entropy.JobSpec{Name: "train", Nodes: &entropy.Nodes{Most: 2}})

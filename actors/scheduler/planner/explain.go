@@ -18,7 +18,7 @@ const (
 	NoWorkers       = "no_workers"        // no worker has ever joined
 	NoHandler       = "no_handler"        // no worker offers the job's Go handler
 	NoRuntime       = "no_container"      // no worker runs container images
-	OldRelease      = "old_release"       // the workers that would match are too old for its inputs or artifact patterns
+	OldRelease      = "old_release"       // the workers that would match are too old
 	NoLabel         = "no_label"          // no worker carries a required label
 	NoMatch         = "no_worker_matches" // each label exists, but not all on one worker
 	NoGPU           = "no_gpu"            // no worker has a suitable GPU
@@ -59,13 +59,11 @@ func (p *Planner) Explain(id entropy.JobID, now time.Time) (hurdles []jobs.Hurdl
 		return x.hurdles, true
 	}
 	if x.noneSchedulable() {
-		x.tooOld()
 		return x.hurdles, false
 	}
 	x.policies()
 	x.key()
 	if x.room(); slices.ContainsFunc(x.hurdles, func(h jobs.Hurdle) bool { return h.Code == Busy }) {
-		x.tooOld()
 		x.unfit()
 		x.allMissingGPUs()
 	}
@@ -122,7 +120,9 @@ func (x *explainer) impossible() bool {
 	if spec.Image != "" && slices.ContainsFunc(all, func(n *node) bool { return n.worker.Offers(&withoutImage) }) {
 		x.add(NoRuntime, "", "no matching worker can run container images; install or repair podman or docker on one, or check its --container-runtime")
 	}
-	x.tooOld()
+	if spec.Handler == "" && !slices.ContainsFunc(all, func(n *node) bool { return n.worker.RunsCommands() }) {
+		x.add(NoWorkers, "entropy worker --server URL --token-file FILE", "no worker runs commands; those that have joined run only Go handlers")
+	}
 	for i := range x.g.needs {
 		x.missing(&x.g.needs[i], all)
 	}
@@ -130,35 +130,6 @@ func (x *explainer) impossible() bool {
 		x.excluded(all)
 	}
 	return true
-}
-
-// tooOld adds a hurdle that lists the workers whose release is too old for the job's inputs or artifact patterns.
-func (x *explainer) tooOld() {
-	if !x.g.name.newFileRules {
-		return
-	}
-	withoutFiles := x.g.spec
-	withoutFiles.Artifacts = nil
-	old := slices.DeleteFunc(x.nodes(), func(n *node) bool { return !n.worker.Offers(&withoutFiles) || n.worker.Offers(&x.g.spec) })
-	if len(old) > 0 {
-		x.add(OldRelease, "", "the release of %s does not support inputs in the working directory or extended artifact patterns such as **; upgrade the worker",
-			human.Some(names(old), 3))
-	}
-}
-
-// lackingFeatures maps each feature label to the explanation given when no worker has it.
-var lackingFeatures = map[string]string{
-	jobs.LabelTrees: "no worker's release supports projects, large input directories, --setup or --input-from; " +
-		"upgrade a worker, and let its running jobs finish",
-	jobs.LabelConsole: "no worker's release supports attaching a client to a job; upgrade a worker, or use entropy submit",
-	jobs.LabelNodes:   "no worker's release supports multi-node jobs; upgrade the workers",
-	jobs.LabelSignals: "no worker can tell a job when to save; upgrade a worker, and let its running jobs finish",
-	jobs.LabelSecrets: "no worker's release supports secrets; upgrade a worker",
-	jobs.LabelBatch:   "no worker's release supports sbatch jobs; upgrade a worker, and let its running jobs finish",
-	jobs.LabelHere:    "no worker's release supports --here, or a setup with npm, setup.py or extras; upgrade a worker, and let its running jobs finish",
-	jobs.LabelPools:   "no worker's release supports pool(reuse=True); upgrade a worker, and let its running jobs finish",
-	jobs.LabelReuse:   "no worker's release supports kinds with reuse=True; upgrade a worker, and let its running jobs finish",
-	jobs.LabelActors:  "no worker's release supports actors; upgrade a worker, and let its running jobs finish",
 }
 
 // missing explains each label or resource in n that no worker has. n is one of the job's alternative sets of
@@ -179,8 +150,8 @@ func (x *explainer) missing(n *need, all []*node) {
 				x.add(NoLabel, "entropy workers", "%sit must run on worker %s, but no worker has that name", which, n.Require[k])
 				continue
 			}
-			if text, ok := lackingFeatures[k]; ok {
-				x.add(NoLabel, "", "%s%s", which, text)
+			if k == jobs.LabelLevel {
+				x.add(OldRelease, "entropy workers", "%sit needs a newer release than any worker has; upgrade one, and let its running jobs finish", which)
 				continue
 			}
 			x.add(NoLabel, "entropy worker --label "+label, "%sno worker has the label %s%s%s", which, label, labelValues(all, k), sameModel(all, k, n.Require[k]))
@@ -239,12 +210,12 @@ func (x *explainer) excluded(all []*node) {
 		x.add(NoMatch, "entropy workers", "no single worker meets all of its requirements")
 		return
 	}
-	if x.g.spec.Needs()[0].Require[jobs.LabelBatch] != "" {
+	if x.g.name.batch {
 		x.add(ExcludedByAll, "entropy workers",
 			"every matching worker (%s) is named in --exclude, does not share the job's directory, or has refused or failed the job", human.Some(names, 3))
 		return
 	}
-	if x.g.spec.Needs()[0].Require[jobs.LabelHere] != "" {
+	if x.g.name.here {
 		x.add(ExcludedByAll, "entropy workers",
 			"every matching worker (%s) does not share the job's directory, or has refused or failed the job", human.Some(names, 3))
 		return
@@ -264,10 +235,15 @@ func (x *explainer) noneSchedulable() bool {
 	return true
 }
 
-// unfit adds a hurdle for the first worker that could run the job but reports itself unfit.
+// unfit adds a hurdle for the first worker that could run the job but is too old, or reports itself unfit.
 func (x *explainer) unfit() {
 	for _, n := range x.able {
-		if w := n.worker; w.State == jobs.WorkerAlive && w.Unfit != "" {
+		switch w := n.worker; {
+		case w.State != jobs.WorkerAlive:
+		case w.TooOld():
+			x.add(OldRelease, "entropy status", "worker %s could run it but needs an upgrade", w.ID)
+			return
+		case w.Unfit != "":
 			x.add(NoneSchedulable, "", "worker %s could run it but is unfit: %s", w.ID, w.Unfit)
 			return
 		}
@@ -285,6 +261,8 @@ func (x *explainer) absent() (why []string, fix string) {
 			why = append(why, string(w.ID)+" is lost")
 		case w.State == jobs.WorkerLeft:
 			why = append(why, string(w.ID)+" has left")
+		case w.TooOld():
+			why = append(why, string(w.ID)+" needs an upgrade")
 		case w.Unfit != "":
 			why = append(why, string(w.ID)+" is unfit"+human.InBrackets(w.Unfit))
 		case w.Quarantined:
@@ -294,7 +272,7 @@ func (x *explainer) absent() (why []string, fix string) {
 		default:
 			why = append(why, string(w.ID)+" is draining")
 		}
-		if fix == "" && w.State == jobs.WorkerAlive && w.Evacuating == "" && w.Unfit == "" {
+		if fix == "" && w.State == jobs.WorkerAlive && w.Evacuating == "" && w.Unfit == "" && !w.TooOld() {
 			fix = "entropy worker resume " + string(w.ID)
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -39,10 +38,10 @@ func (x *explainer) tooFew() bool {
 		return false
 	}
 	const fix = "entropy worker --server URL --token-file FILE"
-	var old []string
+	var handlersOnly []string
 	for _, o := range x.p.nodes {
-		if o.worker.Labels[jobs.LabelNodes] == "" {
-			old = append(old, string(o.worker.ID))
+		if !o.worker.RunsCommands() {
+			handlersOnly = append(handlersOnly, string(o.worker.ID))
 		}
 	}
 	switch fit := x.g.capacity(x.able); {
@@ -54,8 +53,8 @@ func (x *explainer) tooFew() bool {
 	default:
 		x.add(TooFewHosts, fix, "it needs %s at once, but only %s could run one of its members", human.Count(n.Fewest(), "host"), human.Count(len(x.able), "worker"))
 	}
-	if len(old) > 0 {
-		x.add(NoLabel, "", "workers of an older release, or with only Go handlers, cannot run multi-node jobs: %s", human.Some(old, 3))
+	if len(handlersOnly) > 0 {
+		x.add(NoLabel, "", "workers with only Go handlers cannot run multi-node jobs: %s", human.Some(handlersOnly, 3))
 	}
 	if len(x.g.excluded) > 0 {
 		x.add(ExcludedByAll, "entropy job "+string(x.e.id()), "%s refused it or failed while running it", human.Count(len(x.g.excluded), "worker"))

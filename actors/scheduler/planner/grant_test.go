@@ -131,7 +131,6 @@ func TestGrantsAreRecalled(t *testing.T) {
 func TestWakeRecallsGrants(t *testing.T) {
 	y := provenYard(t, 200, time.Millisecond)
 	w := twoCPUs("a")
-	w.Labels = map[string]string{jobs.LabelActors: "yes"}
 	y.SetWorker(w)
 	nobody := slices.Values([]entropy.WorkerID{})
 	for range 4 {
@@ -153,7 +152,7 @@ func TestWakeRecallsGrants(t *testing.T) {
 func TestGrantsKeepToTheLimitOfAPythonPool(t *testing.T) {
 	y := newYard(t)
 	for _, w := range []entropy.WorkerID{"a", "b"} {
-		y.SetWorker(&jobs.Worker{ID: w, State: jobs.WorkerAlive, Slots: 4, Labels: map[string]string{jobs.LabelPools: "yes"}})
+		y.SetWorker(&jobs.Worker{ID: w, State: jobs.WorkerAlive, Slots: 4})
 		y.SetGrants(w, true)
 	}
 	y.submit(60, entropy.JobSpec{Pool: &jobs.Pool{ID: "p", MaxRunning: 1}})
@@ -185,7 +184,6 @@ func (y *yard) prove(spec entropy.JobSpec) {
 
 func poolYard(t *testing.T) *yard {
 	y, w := newYard(t), twoCPUs("a")
-	w.Labels = map[string]string{jobs.LabelPools: "yes"}
 	y.SetWorker(w)
 	y.SetGrants("a", true)
 	return y

@@ -59,7 +59,7 @@ func newLab(tb testing.TB, policy entropy.Policy) *lab {
 }
 
 func (l *lab) worker(id string, slots int, r entropy.Resources) *jobs.Worker {
-	w := &jobs.Worker{ID: entropy.WorkerID(id), State: jobs.WorkerAlive, Slots: slots, Resources: r, Labels: map[string]string{"host": id, jobs.LabelActors: "yes"}}
+	w := &jobs.Worker{ID: entropy.WorkerID(id), State: jobs.WorkerAlive, Slots: slots, Resources: r, Labels: map[string]string{"host": id}}
 	l.p.SetWorker(w)
 	return w
 }

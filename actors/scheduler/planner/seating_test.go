@@ -16,7 +16,6 @@ import (
 // host adds a worker that can run members of multi-host jobs.
 func (l *lab) host(id string, slots int, r entropy.Resources) *jobs.Worker {
 	w := l.worker(id, slots, r)
-	w.Labels[jobs.LabelNodes] = "yes"
 	l.p.SetWorker(w)
 	return w
 }
@@ -138,14 +137,16 @@ func TestExplainMembers(t *testing.T) {
 	lost := l.host("w3", 2, nil).Clone()
 	lost.State = jobs.WorkerLost
 	l.p.SetWorker(lost)
-	l.worker("old", 2, nil)
+	handlers := l.worker("go", 2, nil)
+	handlers.Labels[jobs.LabelHandlersOnly] = "yes"
+	l.p.SetWorker(handlers)
 	shared, picky := onHosts(5, 0), onHosts(2, 0)
 	shared.Nodes.Share, picky.Nodes.Members = true, []entropy.Need{{}, {Require: map[string]string{"rack": "a"}}}
 	for want, spec := range map[string]entropy.JobSpec{
 		"2 of 3 hosts are free; w3 is lost":              onHosts(3, 0),
 		"4 of 5 places for members are free; w3 is lost": shared,
 		"member 1: no worker has the label rack=a":       picky,
-		"cannot run multi-node jobs: old":                onHosts(4, 0),
+		"cannot run multi-node jobs: go":                 onHosts(4, 0),
 		"until 2026-01-01T00:00:05Z, then runs":          onHosts(3, 2),
 	} {
 		if why, _ := l.p.Explain(l.submit(want, time.Hour, spec).ID, l.now); !strings.Contains(fmt.Sprint(why), want) {

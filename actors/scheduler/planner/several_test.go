@@ -49,7 +49,6 @@ func onHosts(most, least int) entropy.JobSpec {
 func (l *lab) hosts(n, slots int) {
 	for i := range n {
 		w := l.worker(fmt.Sprint("w", i+1), slots, nil)
-		w.Labels[jobs.LabelNodes] = "yes"
 		l.p.SetWorker(w)
 	}
 }
@@ -229,7 +228,6 @@ func TestSeveralWithinLimits(t *testing.T) {
 	l := newLab(t, entropy.Policy{Tenants: map[string]service.TenantPolicy{"small": {MaxGPUs: 2 * entropy.Unit}}, Gates: []service.Gate{{Slots: 1, Priority: 1}}})
 	for i := range 4 {
 		w := l.worker(fmt.Sprint("w", i+1), 1, entropy.Resources{jobs.ResourceGPU: entropy.Unit})
-		w.Labels[jobs.LabelNodes] = "yes"
 		l.p.SetWorker(w)
 	}
 	spec := onHosts(4, 2)

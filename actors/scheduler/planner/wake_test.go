@@ -49,7 +49,6 @@ func TestWakeOvertakesAMultiNodeJob(t *testing.T) {
 	l := newLab(t, entropy.Policy{})
 	for _, id := range []string{"v", "w"} {
 		w := *l.worker(id, 1, nil)
-		w.Labels = map[string]string{jobs.LabelActors: "yes", jobs.LabelNodes: "yes"}
 		l.p.SetWorker(&w)
 	}
 	l.submit("wide", time.Hour, entropy.JobSpec{Nodes: &entropy.Nodes{Most: 2}})

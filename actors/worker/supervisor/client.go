@@ -42,9 +42,16 @@ func Dial(ctx context.Context, state string) (*Client, error) {
 	}
 	c := &Client{conn: conn, gone: make(chan struct{}), waiting: map[uint64]chan message{}}
 	go c.receive()
-	if err := c.call(ctx, opHello, nil, &c.hello); err != nil {
+	var hello struct {
+		Hello
+		Reuse bool `json:"reuse"` // marks release 0.6.0, which states no level
+	}
+	if err := c.call(ctx, opHello, nil, &hello); err != nil {
 		conn.Close()
 		return nil, fmt.Errorf("connect to the supervisor: %w", err)
+	}
+	if c.hello = hello.Hello; hello.Reuse {
+		c.hello.Level = 1
 	}
 	if c.hello.Protocol != protocolVersion {
 		conn.Close()
@@ -184,7 +191,7 @@ func (c *Client) Renew(ctx context.Context, ids []entropy.AssignmentID, trust ti
 }
 
 // Shorten makes a run's lease count as valid until the given boot clock time at the latest. It reports whether the
-// supervisor confirmed that, which an older supervisor never does.
+// supervisor confirmed that.
 func (c *Client) Shorten(ctx context.Context, id entropy.AssignmentID, trust time.Duration) bool {
 	var done bool
 	return c.call(ctx, opShorten, shortenBody{id, trust}, &done) == nil && done
@@ -209,9 +216,6 @@ func (c *Client) Exits(ctx context.Context, after uint64, limit int) ([]spool.Ex
 
 // GatherExits is like Exits, but first waits up to delay for more exits; see [spool.Spool.Gather].
 func (c *Client) GatherExits(ctx context.Context, after uint64, limit int, delay time.Duration) ([]spool.Exit, error) {
-	if !c.hello.Ends { // an older supervisor has no Ends call, so delaying exits would also delay freeing their slots
-		delay = 0
-	}
 	for {
 		var reply exitsReply
 		err := c.call(ctx, opExits, exitsBody{After: after, Limit: limit, Wait: 30 * time.Second, Delay: delay}, &reply)
@@ -221,8 +225,7 @@ func (c *Client) GatherExits(ctx context.Context, after uint64, limit int, delay
 	}
 }
 
-// Ends returns the assignments that have ended; see [spool.Spool.Ends]. A supervisor of an
-// earlier release answers with an error.
+// Ends returns the assignments that have ended; see [spool.Spool.Ends].
 func (c *Client) Ends(ctx context.Context, after uint64) ([]entropy.AssignmentID, uint64, error) {
 	var reply endsReply
 	err := c.call(ctx, opEnds, endsBody{after}, &reply)

@@ -72,7 +72,7 @@ type StartItem struct {
 	// agent reads it. It is not set for a job that could print a secret, because records stay in the spool's file for a
 	// while after the result is delivered.
 	SpoolsOutput bool `json:"spools_output,omitempty"`
-	// FilesFollow means that the agent hashes the artifacts of a canceled job, and delivers the changes to a project.
+	// FilesFollow is always set. Without it, a supervisor of release 0.6.0 drops a job's changes to its project.
 	FilesFollow bool `json:"files_follow,omitempty"`
 	// OwnPath allows a copy of the submitter's directory to be mounted at that directory's path.
 	OwnPath bool `json:"own_path,omitempty"`

@@ -3,8 +3,6 @@ package supervisor
 import (
 	"os"
 	"os/exec"
-	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -20,9 +18,8 @@ func inheritanceFor(h Hello) (in *Inheritance, impossible bool) {
 	if in = inheritanceOf(os.Getpid()); in == nil {
 		return nil, false
 	}
-	if h.Ceiling == nil || len(*h.Ceiling) != resources { // an earlier release, whose jobs inherit from the supervisor
-		theirs := inheritanceOf(h.PID)
-		return nil, theirs != nil && (!in.equal(theirs) || leaksFiles(h.PID))
+	if h.Ceiling == nil || len(*h.Ceiling) != resources {
+		return nil, true
 	}
 	// Go raises its own soft limit on open files and restores it in children, so read the original from a child.
 	if out, err := exec.Command("/bin/sh", "-c", "ulimit -Sn").Output(); err == nil {
@@ -65,16 +62,6 @@ func octalField(path, name string) (int, bool) {
 	text, _, _ := strings.Cut(rest, "\n")
 	n, perr := strconv.ParseInt(strings.TrimSpace(text), 8, 32)
 	return int(n), err == nil && found && perr == nil
-}
-
-// leaksFiles reports whether a process has descriptors beyond the standard ones that its
-// children inherit.
-func leaksFiles(pid int) bool {
-	infos, _ := filepath.Glob("/proc/" + strconv.Itoa(pid) + "/fdinfo/*") // the pattern is valid
-	return slices.ContainsFunc(infos, func(info string) bool {
-		flags, ok := octalField(info, "flags:")
-		return ok && flags&unix.O_CLOEXEC == 0 && !slices.Contains([]string{"0", "1", "2"}, filepath.Base(info))
-	})
 }
 
 // ownCeiling returns the highest hard limits that this process can give to a child.

@@ -6,25 +6,17 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // Processes returns the pids of a running assignment's processes.
 func (c *Client) Processes(ctx context.Context, id entropy.AssignmentID) (pids []int, err error) {
-	if c.hello.Processes {
-		err = c.call(ctx, opProcesses, attachBody{id}, &pids)
-		return pids, err
-	}
-	// An older supervisor lacks this call, so identify the processes by their environment.
-	return slices.DeleteFunc(system.Processes(), func(pid int) bool { return assignmentOf(pid, c.hello.SpoolID) != id }), nil
+	err = c.call(ctx, opProcesses, attachBody{id}, &pids)
+	return pids, err
 }
 
 // ProcessOwner returns the ID under which an assignment's processes and temporary directory are kept. That is the ID of its
 // interpreter while it runs in one, and otherwise its own.
 func (c *Client) ProcessOwner(ctx context.Context, id entropy.AssignmentID) (owner entropy.AssignmentID, err error) {
-	if !c.hello.Reuse {
-		return id, nil
-	}
 	err = c.call(ctx, opOwner, attachBody{id}, &owner)
 	return owner, err
 }

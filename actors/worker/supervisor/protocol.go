@@ -63,48 +63,16 @@ type Hello struct {
 	PID      int    `json:"pid"`
 	SpoolID  string `json:"spool_id"`
 	Running  int    `json:"running"`
-	Images   bool   `json:"images"`   // it runs container images
-	Consoles bool   `json:"consoles"` // it connects jobs to interactive clients
-	Jobs     string `json:"jobs"`     // its directory for jobs that run under other accounts, if any
-	Secrets  bool   `json:"secrets"`  // it gives jobs their secrets
-	Nodes    bool   `json:"nodes"`    // it runs members of multi-node jobs
-	Signals  bool   `json:"signals"`  // it signals running jobs
-
-	Processes bool `json:"processes,omitempty"` // it lists the processes of a job
-	Exec      bool `json:"exec,omitempty"`      // it runs commands beside a job
-
-	Ends   bool `json:"ends,omitempty"`   // it reports exits before they are durable
-	Grants bool `json:"grants,omitempty"` // it has a queue for granted jobs
-
-	TimeLimits bool `json:"time_limits,omitempty"` // it changes the time limits of running jobs
-
-	Trees bool `json:"trees,omitempty"` // it supports the layers and setups of a workspace.Plan
-	Batch bool `json:"batch,omitempty"` // it runs the jobs of sbatch
-
-	Packages bool `json:"packages,omitempty"` // it supports SetupPlan.Packages, and activates environments
-	Overlays bool `json:"overlays,omitempty"` // it mounts layers for all kinds of jobs, and supports SetupPlan.Problem
-
-	Copies bool `json:"copies,omitempty"` // it restores and saves a batch job's copy of the submitter's directory
-	Locks  bool `json:"locks,omitempty"`  // it locks the shared directories of batch jobs
-	Homes  bool `json:"homes,omitempty"`  // it creates and locks the homes of lasting accounts
-	Here   bool `json:"here,omitempty"`   // it runs the jobs of --here
-	Pools  bool `json:"pools,omitempty"`  // it keeps the interpreters of Python pools
-	Reuse  bool `json:"reuse,omitempty"`  // it runs the wakes of named actors in such interpreters
+	Jobs     string `json:"jobs"`  // its directory for jobs that run under other accounts, if any
+	Level    int    `json:"level"` // its core.Level
 
 	// Terms describes the running jobs, for an agent that adopts them. Terms and Ceiling are pointers so that Hello
 	// stays comparable.
 	Terms *map[entropy.AssignmentID]Terms `json:"terms,omitempty"`
 
-	// Ceiling is the highest hard limit that the supervisor can give to jobs, by resource number. It is nil if the
-	// supervisor ignores [StartItem.Inherits].
+	// Ceiling is the highest hard limit that the supervisor can give to jobs, by resource number.
 	Ceiling *[]uint64 `json:"ceiling,omitempty"`
 }
-
-// Complete reports whether the supervisor has all features that the agent requires. An older supervisor would silently
-// ignore the parts of a job that it does not know. So any change that the agent relies on must add a field to Hello and
-// to this check. Features such as Signals and Trees are exempt: the worker advertises them as labels, and jobs that
-// need them go only to workers with those labels.
-func (h Hello) Complete() bool { return h.Images && h.Consoles && h.Secrets && h.Nodes }
 
 type startBody struct {
 	Items []StartItem `json:"items"`

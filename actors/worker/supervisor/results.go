@@ -64,7 +64,7 @@ func (s *results) collect(x *spool.Exit) error {
 		s.stop.mu.Lock()
 		c.Outcome, c.Reason, c.Message = jobs.OutcomeStopped, s.stop.unwanted, "it was stopped while its artifacts were being collected"
 		s.stop.mu.Unlock()
-		if c.Reason != entropy.ReasonCancel || !s.item.FilesFollow {
+		if c.Reason != entropy.ReasonCancel {
 			return nil
 		}
 		limited, stop := context.WithTimeout(context.Background(), canceledSearch)
@@ -89,7 +89,7 @@ const canceledSearch = time.Minute
 // gather adds the wanted files to x. It leaves the hashing of a canceled job's files to the agent.
 func (s *results) gather(ctx context.Context, x *spool.Exit, w workspace.Wanted) error {
 	defer s.noteReader(x)
-	w.Unhashed = s.item.FilesFollow && x.Completion.Reason == entropy.ReasonCancel
+	w.Unhashed = x.Completion.Reason == entropy.ReasonCancel
 	return s.item.As.Do(func() (err error) {
 		x.Files, err = collect.Gather(ctx, &x.Completion, &s.item.Assignment.Spec, w, s.e.collectShortage(x.Completion.JobID))
 		return err
@@ -103,7 +103,7 @@ func (s *results) noteUndeclared(x *spool.Exit, prepared time.Time) {
 	discards := spec.ArtifactsOn == jobs.ArtifactsOnSuccess && c.Outcome != jobs.OutcomeSucceeded
 	var err error
 	switch {
-	case s.place.untouched || !s.item.FilesFollow || spec.Cwd != "" || s.item.inCopy():
+	case s.place.untouched || spec.Cwd != "" || s.item.inCopy():
 	case discards && spec.Here == nil:
 	case discards && !collect.SavesCopy(spec, c):
 		x.Changes, err = true, undeclared.Discard(s.place.dir)

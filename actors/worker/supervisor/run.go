@@ -75,7 +75,7 @@ func newRun(e *Engine, item *StartItem, dir workspace.Dir, m *meter.Meter) *run 
 func (r *run) Term(reason entropy.Reason) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ended && (reason == entropy.ReasonCancel && (r.item.FilesFollow || !r.item.inCopy()) || reason == entropy.ReasonSuperseded) {
+	if r.ended && (reason == entropy.ReasonCancel || reason == entropy.ReasonSuperseded) {
 		if r.unwanted = reason; r.interrupt != nil {
 			r.interrupt()
 		}

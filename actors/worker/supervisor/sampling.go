@@ -139,8 +139,7 @@ func (e *Engine) meterOfOrphan(pid int) *meter.Meter {
 	return nil
 }
 
-// SeeGPUs adds the readings from one query of the host's GPUs, keyed by UUID, to the samples of the running jobs. An
-// older supervisor returns an error.
+// SeeGPUs adds the readings from one query of the host's GPUs, keyed by UUID, to the samples of the running jobs.
 func (c *Client) SeeGPUs(ctx context.Context, readings map[string]jobs.GPUSample) error {
 	return c.call(ctx, opGPUs, readings, nil)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 )
 
@@ -155,10 +156,8 @@ func (s *server) serveConn(conn net.Conn) {
 func (s *server) handle(ctx context.Context, op string, body json.RawMessage) (any, error) {
 	switch op {
 	case opHello:
-		return Hello{Protocol: protocolVersion, Version: s.version, PID: os.Getpid(), SpoolID: s.engine.spool.ID(), Running: s.engine.Running(), Images: true,
-			Consoles: true, Secrets: true, Nodes: true, Signals: true, Trees: true, Packages: true, Batch: true, Copies: true, Locks: true, Processes: true,
-			Homes: true, Exec: true, Here: true, Overlays: true, Ends: true, TimeLimits: true, Grants: true, Pools: true, Reuse: true,
-			Jobs: s.engine.jobs, Ceiling: new(s.engine.hardLimits()), Terms: new(s.engine.terms())}, nil
+		return Hello{Protocol: protocolVersion, Version: s.version, PID: os.Getpid(), SpoolID: s.engine.spool.ID(), Running: s.engine.Running(),
+			Level: core.Level, Jobs: s.engine.jobs, Ceiling: new(s.engine.hardLimits()), Terms: new(s.engine.terms())}, nil
 	case opStart:
 		return decode(body, func(b startBody) (any, error) {
 			errs, err := s.engine.Start(b.Items)

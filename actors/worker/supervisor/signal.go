@@ -32,9 +32,6 @@ type signalReply struct {
 
 // Signal signals a running assignment; see [Engine.Signal].
 func (c *Client) Signal(ctx context.Context, s Signal) (sent bool, err error) {
-	if !c.hello.Signals {
-		return false, entropy.Errorf(entropy.CodeUnavailable, "the job's supervisor is from an earlier release, which cannot send signals")
-	}
 	var reply signalReply
 	err = c.call(ctx, opSignal, s, &reply)
 	return reply.Sent, err

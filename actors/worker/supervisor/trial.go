@@ -35,7 +35,6 @@ type Trial struct {
 	Found     Found  `json:"found"`
 
 	// Mounts is "shared" if a test overlay was visible to the whole host, "private" if not, and "none" if mounting failed.
-	// An older supervisor leaves it empty.
 	Mounts     string `json:"mounts,omitempty"`
 	MountError string `json:"mount_error,omitempty"`
 

@@ -29,6 +29,7 @@ const (
 	WorkerMissing = "worker_missing" // WORKER; empty for the alarm that counts those not listed
 	GPUMissing    = "gpu_missing"    // WORKER
 	UnknownJob    = "unknown_job"    // WORKER/TENANT/ASSIGNMENT; empty for the alarm that counts those not listed
+	WorkersTooOld = "workers_too_old"
 	LoopbackOnly  = "loopback_only"
 
 	DirectoryMissing = "directory_missing" // TENANT
@@ -89,6 +90,9 @@ const LabelRuntimeDown = "entropy.runtime-down"
 
 // LabelSupervisor is set on a worker that takes no jobs until it has replaced its supervisor. Its value is "outdated".
 const LabelSupervisor = "supervisor"
+
+// UpgradeWorker is the advice for a worker whose release is too old.
+const UpgradeWorker = "upgrade each with the new release's sudo sh install.sh, or replace or rebuild its program and restart it; running jobs continue"
 
 // RuntimeHint returns the advice for a container runtime that does not work.
 func RuntimeHint(kind string) string {

@@ -84,6 +84,7 @@ var kinds = map[string]Traits{
 	Unknown:       {Check: "unknown workers", Repeat: day},
 	WorkerMissing: {Check: health, Advice: repair, Repeat: week, Grace: booting},
 	GPUMissing:    {Check: health, Advice: repair, Repeat: week},
+	WorkersTooOld: {Check: health, Repeat: week},
 	UnknownJob:    {Check: "unknown jobs", Repeat: week, Audience: Tenant},
 	LoopbackOnly:  {Check: "workers", Standing: true, Repeat: day},
 

@@ -85,7 +85,7 @@ func (l *Lab) start(store *memjournal.Store) {
 	held, err := l.journal.Leases(worker, "w")
 	l.Want(err, "")
 	r, err := l.Register(worker, jobs.Registration{Nonce: entropy.NewID(), KeyHash: "key", BootID: "boot", SpoolID: "spool", Hostname: "w", Slots: 64,
-		Labels: map[string]string{jobs.LabelActors: "yes"}, Inventory: held})
+		Inventory: held})
 	l.Want(err, "")
 	l.incarnation, l.claims = r.Incarnation, 0
 }

@@ -54,7 +54,7 @@ func digest(name, value string) []byte {
 
 // pack prepares a task for another node. It leaves out the variables that this node's worker has set.
 func (j *Job) pack(t *task) {
-	unchanged, err := os.ReadFile(j.Dir + "/local") // an older supervisor does not write this file
+	unchanged, err := os.ReadFile(j.Dir + "/local")
 	own := envMap(j.Devices)
 	maps.DeleteFunc(t.Env, func(name, value string) bool {
 		_, granted := own[name]

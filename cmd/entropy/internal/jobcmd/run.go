@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
@@ -169,7 +168,6 @@ func AddConsole(a *cli.App, spec *entropy.JobSpec, tty bool) error {
 		return nil
 	}
 	spec.Console = &entropy.Console{TTY: tty}
-	spec.Require = submit.Overlay(spec.Require, map[string]string{jobs.LabelConsole: "yes"})
 	if !tty {
 		return nil
 	}

@@ -81,10 +81,7 @@ func oldSupervisor(ctx context.Context, data, version string) string {
 		return ""
 	}
 	defer c.Close()
-	switch h := c.Hello(); {
-	case !h.Locks: // before release 0.4.0
-		return "its jobs run under the supervisor of an earlier release, so a shutdown can fail them for good"
-	case h.Version != version:
+	if h := c.Hello(); h.Version != version {
 		return "its jobs run under the supervisor of release " + h.Version
 	}
 	return ""
@@ -205,9 +202,6 @@ func inputsFinding(t *supervisor.Trial) finding {
 	case "private":
 		return finding{subject, levelWarn, "actors and jobs in Docker copy their files, because the worker's mounts are private",
 			"remove Protect* and Private* settings from the worker's systemd unit"}
-	case "":
-		return finding{subject, levelWarn, cost + "the supervisor is of an earlier release",
-			"drain the worker, and resume it when its jobs have ended; an idle worker replaces its supervisor"}
 	}
 	return finding{subject, levelWarn, cost + t.MountError,
 		"if inputs are large, run the worker as a system service on Linux 5.19 or later, with its data on ext4, XFS or Btrfs"}

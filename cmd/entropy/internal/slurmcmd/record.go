@@ -150,11 +150,10 @@ func (r *record) excludedNodes() string {
 
 func (r *record) requestedNodes() string { return r.Spec.Require[jobs.LabelWorker] }
 
-// features returns the labels that the job requires, other than those that Entropy adds.
+// features returns the labels that the job requires, other than its worker.
 func (r *record) features() string {
 	labels := maps.Clone(r.Spec.Require)
 	delete(labels, jobs.LabelWorker)
-	delete(labels, jobs.LabelBatch)
 	return strings.Join(featureNames(labels), "&")
 }
 

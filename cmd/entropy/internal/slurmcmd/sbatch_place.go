@@ -24,7 +24,6 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
-	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // place decides whether the job runs in the submitter's directory or in a copy. The chosen parameter is the directory
@@ -46,7 +45,6 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 		return err
 	}
 	b.applyPolicy(report)
-	b.warnOfOutdated(report.Outdated)
 	err = p.Decide(report)
 	spec.Batch.Copy, spec.Batch.Exclude = p.Copy, p.Exclude
 	b.locateEnvironment()
@@ -125,16 +123,6 @@ func (b *batchJob) applyPolicy(report jobs.DirectoryReport) {
 	spec := &b.sub.Spec
 	if report.NoRequeue && !b.script.Options.Has("requeue") && spec.Retry.MaxAttempts <= 1 && !spec.Preemptible && !spec.RestartStuck && spec.Checkpoint == nil {
 		spec.Retry.NoRetry, spec.Retry.LostTimeout = true, cmp.Or(spec.Retry.LostTimeout, entropy.Duration(submit.NoRequeueTimeout))
-	}
-}
-
-func (b *batchJob) warnOfOutdated(workers []entropy.WorkerID) {
-	var names []string
-	for _, w := range workers {
-		names = append(names, string(w))
-	}
-	if names != nil {
-		b.a.Notef("warning: %s", slurm.OutdatedWarning(cli.Printable(slurm.CompressHosts(names))))
 	}
 }
 

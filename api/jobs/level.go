@@ -1,0 +1,66 @@
+package jobs
+
+import (
+	"maps"
+	"strconv"
+
+	"github.com/entropy-fabric/entropy/api/core"
+)
+
+// LabelLevel is the label in which a worker states the lower [core.Level] of its agent and its supervisor. A job that
+// requires it runs on workers of that level or a higher one.
+const LabelLevel = "entropy.level"
+
+// LabelHandlersOnly is the label of workers that run Go handlers and no commands; its value is "yes".
+const LabelHandlersOnly = "entropy.handlers-only"
+
+// firstLevel is the level of release 0.6.0. A job that needs no more does not require [LabelLevel].
+const firstLevel = 1
+
+// level returns the lowest level of a worker that runs the job correctly. Return [core.Level] here, as a number, for a
+// job that the previous release's worker would run wrongly. The journal stores the result in [Demand], so a higher
+// level for jobs that may already be stored needs a migration.
+func (s *JobSpec) level() int { return firstLevel }
+
+// required returns the labels that a worker must carry to run the job.
+func (s *JobSpec) required() map[string]string {
+	require := s.Require
+	if s.Console != nil && require["console"] == "yes" { // up to release 0.6.0, an interactive job had to state this
+		require = maps.Clone(require)
+		delete(require, "console")
+	}
+	if level := s.level(); level > firstLevel {
+		return overlay(require, map[string]string{LabelLevel: strconv.Itoa(level)})
+	}
+	return require
+}
+
+// Level returns the highest level of the jobs that the worker can run.
+func (w *Worker) Level() int {
+	if stated := w.Labels[LabelLevel]; stated != "" {
+		level, _ := strconv.Atoi(stated) // 0 is too old
+		return level
+	}
+	switch {
+	case !w.labelsFeatures():
+		return core.Level
+	case w.Labels["entropy.reuse"] != "", w.Labels["entropy.time-limits"] != "" && !w.RunsCommands():
+		return firstLevel
+	}
+	return 0
+}
+
+// TooOld reports whether the worker's release is too old for new jobs. It still finishes the ones that it has.
+func (w *Worker) TooOld() bool { return w.Level() < core.OldestLevel }
+
+// RunsCommands reports whether the worker runs commands, and not only Go handlers.
+func (w *Worker) RunsCommands() bool {
+	if w.labelsFeatures() {
+		return w.Labels["console"] != "" || w.Labels["secrets"] == "" // release 0.1.0 has neither
+	}
+	return w.Labels[LabelHandlersOnly] == ""
+}
+
+// labelsFeatures reports whether the worker registered under release 0.6.0 or an earlier one, which had a label for each
+// feature instead of a level. Every agent reports its architecture; a simulated worker does not.
+func (w *Worker) labelsFeatures() bool { return w.Labels[LabelLevel] == "" && w.Labels["arch"] != "" }

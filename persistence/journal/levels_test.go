@@ -1,0 +1,88 @@
+package journal
+
+import (
+	"database/sql/driver"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+)
+
+// proves P-4 (migrations): format 14 removes the labels that earlier releases added to a job's demand, and keeps those
+// that its submitter wrote. A damaged job does not stop the migration.
+func TestFeatureLabelsAreMigrated(t *testing.T) {
+	t.Parallel()
+	type labels = map[string]string
+	secrets := labels{"A": "a"}
+	cases := []struct {
+		spec  entropy.JobSpec
+		added string
+	}{
+		{entropy.JobSpec{Secrets: secrets}, "secrets"},
+		{entropy.JobSpec{Actor: true}, "actors"},
+		{entropy.JobSpec{Actor: true, Secrets: secrets, Priority: 3, Require: labels{"zone": "a", "aisle": "b"}}, "actors secrets"},
+		{entropy.JobSpec{Console: &entropy.Console{}, Require: labels{"console": "yes"}}, "console"},
+		{entropy.JobSpec{Console: &entropy.Console{}, Require: labels{"console": "yes", "zone": "a"}}, "console"},
+		{entropy.JobSpec{Secrets: secrets, Require: labels{"trees": "yes", "nodes": "4", "note": `<"é"&>`}}, "secrets"},
+		{entropy.JobSpec{Secrets: secrets, AnyOf: []entropy.Need{{Require: labels{"signals": "yes"}}}, GPU: "h100"}, "secrets"},
+		{entropy.JobSpec{Resources: entropy.Resources{"cpu": 1500}}, "nodes signals trees entropy.batch entropy.here entropy.pools entropy.reuse"},
+		{entropy.JobSpec{Require: labels{"actors": "yes"}}, ""},
+	}
+	path := filepath.Join(t.TempDir(), "journal.db")
+	j := open(t, Config{Path: path})
+	toFormat13 := []string{"PRAGMA user_version=13"}
+	for i, c := range cases {
+		c.spec.Command = []string{"true"}
+		must(t, j, newTracker(fmt.Sprint("j", i)).submit(t, c.spec))
+		old := c.spec.Demand()
+		old.Actor, old.Require = false, labels{}
+		maps.Copy(old.Require, c.spec.Require)
+		for _, label := range strings.Fields(c.added) {
+			old.Require[label] = "yes"
+		}
+		text, _ := json.Marshal(old)
+		toFormat13 = append(toFormat13, fmt.Sprintf("UPDATE job SET demand='%s' WHERE id='j%d'", text, i))
+	}
+	j.Close()
+	raw(t, path, toFormat13...)
+	verify := func(when string) {
+		t.Helper()
+		if r, err := VerifyFile(bg, path); err != nil || !r.OK() {
+			t.Errorf("%s the migration: %v\n%s", when, err, r.String())
+		}
+	}
+	verify("before")
+	j = open(t, Config{Path: path})
+	i := 0
+	err := j.EachQueued(bg, func(q QueuedJob) error {
+		w := jobs.Worker{Labels: cases[i].spec.Demand().Require}
+		if !w.Carries(q.Demand.Require) || q.Demand.Actor != cases[i].spec.Actor {
+			t.Errorf("%s has the demand %+v", q.ID, q.Demand)
+		}
+		i++
+		return nil
+	})
+	if j.Close(); err != nil || i != len(cases) {
+		t.Errorf("%d jobs are queued: %v", i, err)
+	}
+	verify("after")
+
+	raw(t, path, append(toFormat13, `UPDATE job_spec SET spec='{"comm' WHERE ordinal=(SELECT ordinal FROM job WHERE id='j0')`)...)
+	c, err := connect(path, modeCreate, synchronous)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if err := (&writer{conn: c}).migrate(bg, time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	if n, err := c.number(bg, `SELECT count(*) FROM job WHERE instr(demand, ?)`, driver.Value(`"secrets"`)); n != 1 || err != nil {
+		t.Errorf("%d jobs still need the label: %v", n, err)
+	}
+}
