@@ -26,7 +26,7 @@ func TestDoctor(t *testing.T) {
 		"well": {func(*entropy.Status, *fakeService) {}, 0, []string{"ok", "its clock", "settled"}},
 		"clock set": {func(s *entropy.Status, _ *fakeService) {
 			s.ClockUnsettled = true
-			s.Alarms = []string{"the wall clock was set forward by 2h0m0s"}
+			alarms.Add(s, alarms.New(alarms.ClockUnsettled, "", "the wall clock was set forward by 2h0m0s"))
 		}, 1, []string{"fail", "its clock", "unsettled: the wall clock was set forward by 2h0m0s", "timedatectl"}},
 		"reworded alarms of the clock": {func(s *entropy.Status, _ *fakeService) {
 			s.ClockUnsettled = true

@@ -330,27 +330,31 @@ func golden(t *testing.T, name, got string) {
 	}
 }
 
-// errNoRoute is the error that a control plane returns for an API endpoint that it lacks.
-var errNoRoute = entropy.Errorf(entropy.CodeNotFound, "no such route")
+// errDisabled is the error that a control plane returns for a feature that is switched off.
+var errDisabled = entropy.Errorf(entropy.CodeNotFound, "disabled")
 
 func (f *fakeService) Attention(context.Context) (service.Attention, error) {
-	return service.Attention{}, errNoRoute
+	a := service.Attention{Concerns: []service.Concern{}}
+	for _, alarm := range f.status.Alarms {
+		a.Concerns = append(a.Concerns, service.Concern{Kind: service.ConcernAlarm, Key: "alarm:" + alarm, Title: alarm})
+	}
+	return a, nil
 }
 
 func (f *fakeService) Entropy(context.Context, bool) (entropy.EntropyStatus, error) {
-	return entropy.EntropyStatus{}, errNoRoute
+	return entropy.EntropyStatus{}, errDisabled
 }
 
 func (f *fakeService) Authority(context.Context) (auth.AuthorityState, error) {
-	return auth.AuthorityState{}, errNoRoute
+	return auth.AuthorityState{}, entropy.Errorf(entropy.CodeForbidden, "only for admins")
 }
 
 func (f *fakeService) Members(context.Context) (auth.MemberList, error) {
-	return auth.MemberList{}, errNoRoute
+	return auth.MemberList{}, errDisabled
 }
 
 func (f *fakeService) Commands(context.Context) ([]actions.CommandInfo, error) {
-	return nil, errNoRoute
+	return nil, errDisabled
 }
 
 func (f *fakeService) Session(context.Context) (core.SessionInfo, error) {

@@ -21,10 +21,9 @@ func (in *listeningInbox) IngestFile(ctx context.Context, r analysis.IngestReque
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	if r.DryRun {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "unknown field dry_run")
+	if !r.DryRun {
+		in.sent <- len(r.Items)
 	}
-	in.sent <- len(r.Items)
 	return in.inbox.IngestFile(ctx, r)
 }
 

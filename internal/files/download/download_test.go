@@ -29,7 +29,6 @@ type plane struct {
 	names   []string
 	content map[string][]byte // a missing name is missing content
 	cut     int               // if positive, each answer ends after so many bytes
-	old     bool              // it refuses offsets
 	limit   int               // if positive, it is unreachable after so many requests
 
 	mu             sync.Mutex
@@ -63,9 +62,6 @@ func (p *plane) answer(body []byte) (io.ReadCloser, error) {
 }
 
 func (p *plane) ArchiveArtifacts(_ context.Context, q entropy.ArtifactQuery) (io.ReadCloser, error) {
-	if p.old && q.Offset > 0 {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "unknown parameter")
-	}
 	names := q.Names
 	if names == nil {
 		names = p.names[q.Skip:]
@@ -152,13 +148,13 @@ func TestAnyFilesArriveThroughAnyCuts(t *testing.T) {
 	for seed := range uint64(12) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
-			p, dir := &plane{cut: 20_000 + random.IntN(500_000), old: seed%4 == 0}, t.TempDir()
+			p, dir := &plane{cut: 20_000 + random.IntN(500_000)}, t.TempDir()
 			size := func() int { return []int{0, 1, 511, 512, 3000, 3000, 3000, LargeFile + 1}[random.IntN(8)] }
 			var files []File
 			for range random.IntN(2 * maxNamed) {
 				files = append(files, p.add(artifacts, size())...)
 			}
-			for i := 0; i < 5 && !p.old; i++ {
+			for i := 0; i < 5; i++ {
 				files = append(files, p.add(changes, size(), size(), 1, size())...)
 			}
 			if seed%2 == 1 {

@@ -178,7 +178,7 @@ func (m *Merge) AddAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attem
 	for rank, files := range filesByNode(j, t) {
 		writer := writerName(j, rank)
 		if len(files) == 0 && rank > 0 {
-			m.notef("the files of job %s were not saved: worker %s was lost, or runs an earlier release", writer, t.Members[rank].WorkerID)
+			m.notef("the files of job %s were not saved: worker %s was lost", writer, t.Members[rank].WorkerID)
 			continue
 		}
 		s, err := m.stateOf(ctx, j, files, jobs.MemberAssignment(t.AssignmentID, rank))
@@ -253,8 +253,7 @@ func StateFile(j *entropy.Job) *Source {
 func (m *Merge) stateOf(ctx context.Context, j *entropy.Job, files map[string]*Source, id entropy.AssignmentID) (State, error) {
 	if files[StateName(id)] == nil {
 		if Is(&j.Spec) {
-			m.notef("job %s saved only regular files, without links and deletions: its disk was full, "+
-				"or its worker or control plane is of an earlier release", Name(j))
+			m.notef("job %s saved only regular files, without links and deletions: its disk may have been full", Name(j))
 		}
 		return m.deriveState(ctx, j, files)
 	}

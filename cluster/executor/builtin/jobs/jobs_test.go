@@ -85,6 +85,14 @@ func (f *fake) Submit(_ context.Context, subs []entropy.Submission) ([]entropy.S
 	return []entropy.SubmitResult{{ID: f.once(subs[0].IdempotencyKey), Created: true}}, nil
 }
 
+func (*fake) CheckSubmit(_ context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
+	return make([]entropy.SubmitResult, len(subs)), nil
+}
+
+func (*fake) Bulk(context.Context, entropy.BulkRequest) (entropy.BulkReply, error) {
+	return entropy.BulkReply{}, nil
+}
+
 func (f *fake) Action(_ context.Context, id entropy.ActionID) (entropy.ActionInfo, error) {
 	return entropy.ActionInfo{Action: actions.Action{ID: id}}, nil // the zero request time precedes every job's creation
 }

@@ -95,7 +95,7 @@ func (b *batchJob) prepareCommand(ctx context.Context, o slurm.Options, args []s
 	exports := `SLURM_NTASKS="${SLURM_NTASKS:-1}"`
 	if step != "" || shape.Tasks > 1 || o.Has("signal") { // --signal reaches only job steps
 		if o.Has("pty") {
-			step += " --pty --input=0 --unbuffered" // workers of earlier releases ignore --pty and need the other two flags
+			step += " --pty --input=0 --unbuffered"
 		}
 		step = " srun" + step + " --"
 	} else { // without an inner srun, the command itself is step 0
