@@ -90,10 +90,9 @@ type System struct {
 }
 
 var (
-	_ entropy.Service          = (*System)(nil)
-	_ service.WorkerService    = (*System)(nil)
-	_ service.DiskService      = (*System)(nil)
-	_ jobs.ResultWorkerService = (*System)(nil)
+	_ entropy.Service       = (*System)(nil)
+	_ service.WorkerService = (*System)(nil)
+	_ service.DiskService   = (*System)(nil)
 )
 
 // sessions are the workers' actors.

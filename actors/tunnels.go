@@ -17,10 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/service"
 )
 
-var (
-	_ jobs.TunnelService       = (*System)(nil)
-	_ jobs.TunnelWorkerService = (*System)(nil)
-)
+var _ jobs.TunnelService = (*System)(nil)
 
 // OpenTunnel implements jobs.TunnelService.
 func (s *System) OpenTunnel(ctx context.Context, r jobs.TunnelRequest) (io.ReadWriteCloser, error) {
@@ -73,7 +70,7 @@ func (s *System) awaitAttempt(ctx context.Context, r jobs.TunnelRequest) (*entro
 		WithHint("see why: entropy explain %s", j.ID)
 }
 
-// TunnelOrders implements jobs.TunnelWorkerService.
+// TunnelOrders implements service.WorkerService.
 func (s *System) TunnelOrders(ctx context.Context, q jobs.TunnelPoll) (jobs.TunnelOrders, error) {
 	if len(q.Abandoned) > entropy.MaxBatch {
 		return jobs.TunnelOrders{}, entropy.Errorf(entropy.CodeTooLarge, "%d abandoned jobs, at most %d are allowed", len(q.Abandoned), entropy.MaxBatch)
@@ -99,7 +96,7 @@ func (s *System) TunnelOrders(ctx context.Context, q jobs.TunnelPoll) (jobs.Tunn
 	return jobs.TunnelOrders{Orders: s.tunnels.Orders(ctx, w, min(q.Wait.D(), service.MaxWait))}, nil
 }
 
-// AnswerTunnel implements jobs.TunnelWorkerService.
+// AnswerTunnel implements service.WorkerService.
 func (s *System) AnswerTunnel(ctx context.Context, id string) (io.ReadWriteCloser, error) {
 	return s.tunnels.Answer(entropy.WorkerID(core.PrincipalFrom(ctx).Name), id)
 }

@@ -125,7 +125,7 @@ func (r *run) fetchInput(ctx context.Context, in entropy.Input) error {
 	if in.Dir {
 		return os.MkdirAll(name, 0o755)
 	}
-	blob, err := r.worker.service.OpenBlob(ctx, in.SHA256)
+	blob, err := r.worker.service.OpenBlob(ctx, in.SHA256, 0)
 	if err != nil {
 		return err
 	}

@@ -264,7 +264,7 @@ func testBlobs(s *suite) {
 	if !slices.Equal(missing, []string{hash(one)}) {
 		s.Fatalf("missing: %v", missing)
 	}
-	r, err := s.node("w1").OpenBlob(s.ctx, hash(two))
+	r, err := s.node("w1").OpenBlob(s.ctx, hash(two), 0)
 	s.must(err)
 	if !bytes.Equal(s.read(r), two) {
 		s.Fatal("the blob differs")

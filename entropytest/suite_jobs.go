@@ -102,7 +102,7 @@ func testNotFound(s *suite) {
 	s.wantCode(err, entropy.CodeNotFound)
 	_, err = s.Service.SetWorker(s.ctx, "nope", jobs.WorkerDrain, entropy.Operation{})
 	s.wantCode(err, entropy.CodeNotFound)
-	_, err = s.Worker("w1").OpenBlob(s.ctx, hash([]byte("nope")))
+	_, err = s.Worker("w1").OpenBlob(s.ctx, hash([]byte("nope")), 0)
 	s.wantCode(err, entropy.CodeNotFound, entropy.CodeUnauthorized) // an unregistered worker may be rejected before the lookup
 }
 

@@ -378,7 +378,7 @@ func (c *Control) openServer() (err error) {
 	}
 	conf := api.Config{
 		Service: c.Service(), Worker: enroll.Tell(c.system, c.keys, c.authority), Tunnels: c.system,
-		Batch: c.system, Waiting: c.system.Waiting, Tenants: c.system.Tenants, Disk: c.system, Transfers: c.system,
+		Batch: c.system, Waiting: c.system.Waiting, Tenants: c.system.Tenants, Disk: c.system,
 		Auth: c.auth, Tokens: c.tokens, Secrets: c.vault, Keys: c.keys, Authority: c.authority, Members: c.Members,
 		Ingest: c.Ingest(), Analytics: c.Analytics(), Entropy: c.Entropy(), Rules: c.Rules(),
 		Executors: c.orders.Executors, Commands: c.orders.Commands, Approvals: c.approvals, Pruner: c.retention,

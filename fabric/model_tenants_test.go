@@ -235,7 +235,7 @@ func TestResultsOfARetryIgnoreANewerArray(t *testing.T) {
 
 	l.ok(onlyResult(s.Submit(ctx, []entropy.Submission{{Spec: entropy.JobSpec{Command: []string{"true"}, After: []entropy.Dependency{{Job: again.ID, Into: "x"}}}}})))
 	asWorker := core.WithPrincipal(ctx, core.Principal{Role: core.RoleWorker, Name: "w"})
-	if _, err := s.(jobs.ResultWorkerService).JobResults(asWorker, l.startJob()); entropy.ErrorCode(err) != entropy.CodeInvalid {
+	if _, err := fabric.WorkerService(l.control).JobResults(asWorker, l.startJob()); entropy.ErrorCode(err) != entropy.CodeInvalid {
 		t.Errorf("the results of the old retry: %v", err)
 	}
 	if next, err := s.Retry(ctx, "sweep", op); err != nil || next.ID == again.ID {

@@ -9,7 +9,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/auth"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/all"
@@ -79,8 +80,12 @@ func (c *Control) secretAlarms() (missing []service.Alarm) {
 	return missing
 }
 
-// inProcessWorkers implements the worker protocol for a worker in this process.
-type inProcessWorkers struct {
-	*actors.System
-	service.SecretWorkerService
+// workerVault gives a worker in this process its jobs' secrets.
+type workerVault struct {
+	vault  service.SecretWorkerService
+	worker core.Principal
+}
+
+func (v workerVault) JobSecrets(ctx context.Context, assignment entropy.Held) (auth.SecretValues, error) {
+	return v.vault.JobSecrets(core.WithPrincipal(ctx, v.worker), assignment)
 }

@@ -152,7 +152,7 @@ func OpenWorker(ctx context.Context, cfg WorkerConfig) (*Worker, error) {
 	w.clients = &actorClients{conf: &cfg, servers: w.server}
 	w.node, err = worker.New(worker.Config{DataDir: filepath.Join(cfg.DataDir, workerState),
 		Home: cfg.DataDir, Name: cfg.Name, Slots: cfg.Slots, ActorSlots: cfg.ActorSlots, Labels: cfg.Labels, Resources: cfg.Resources,
-		Service: service, Handlers: w.clients.wrap(), Exec: !cfg.NoCommands, SupervisorCommand: cfg.SupervisorCommand,
+		Service: service, Secrets: service, Handlers: w.clients.wrap(), Exec: !cfg.NoCommands, SupervisorCommand: cfg.SupervisorCommand,
 		ContainerRuntime: cfg.ContainerRuntime, ContainerArgs: cfg.ContainerArgs, ShowGPUs: cfg.ShowGPUs, HealthCheck: cfg.HealthCheck,
 		CacheSize: cfg.CacheSize, Allow: cfg.Allow, RunAs: cfg.RunAs, UIDRange: cfg.UIDRange, HomeSize: cfg.HomeSize, Limits: cfg.Limits, Power: cfg.Power,
 		KeyHash: identity.Hash(key), Version: cfg.Version, Address: w.address, Server: w.server, Logger: cfg.Logger})
@@ -179,13 +179,22 @@ func (w *Worker) address() string {
 	return cmp.Or(said, cluster.AddressToward(server))
 }
 
+// controlPlane is what a worker calls.
+type controlPlane interface {
+	service.WorkerService
+	service.SecretWorkerService
+}
+
 // dial returns the worker's client for its control plane. If no address is given, it searches the local networks.
-func (w *Worker) dial(ctx context.Context, cfg WorkerConfig, key string) (service.WorkerService, error) {
+func (w *Worker) dial(ctx context.Context, cfg WorkerConfig, key string) (controlPlane, error) {
 	if cfg.Control != nil {
 		w.server = cfg.Control.URL
 		cfg.Control.keys.Exempt(cfg.Name)
-		return service.AsWorker(inProcessWorkers{cfg.Control.system, cfg.Control.vault},
-			core.Principal{Role: core.RoleWorker, Name: string(cfg.Name), KeyHash: identity.Hash(key)}), nil
+		who := core.Principal{Role: core.RoleWorker, Name: string(cfg.Name), KeyHash: identity.Hash(key)}
+		return struct {
+			service.WorkerService
+			workerVault
+		}{service.AsWorker(inProcessWorkers{cfg.Control.system}, who), workerVault{cfg.Control.vault, who}}, nil
 	}
 	if cfg.TrustLAN && cfg.TokenFile == "" {
 		systemd.Ready(ctx) // report readiness now, because joining may wait for an admin

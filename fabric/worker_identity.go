@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cluster/identity"
@@ -29,6 +30,9 @@ func DefaultWorkerName(dataDir string) (entropy.WorkerID, error) {
 	}
 	return entropy.WorkerID(host), nil
 }
+
+// inProcessWorkers implements the worker protocol for a worker in this process.
+type inProcessWorkers struct{ *actors.System }
 
 // Register implements [service.WorkerService].
 func (n inProcessWorkers) Register(ctx context.Context, r jobs.Registration) (jobs.Registered, error) {

@@ -47,6 +47,8 @@ type Config struct {
 	Resources entropy.Resources
 	// Service is the control plane. Required.
 	Service service.WorkerService
+	// Secrets provides the secrets of jobs, and the tokens of actors. Without it, the worker refuses such jobs.
+	Secrets service.SecretWorkerService
 	// Server returns the control plane's comma-separated URLs, which are passed to actors. Nil disables actors.
 	Server func() string
 	// Handlers are the Go handlers offered, by name. A job with a handler goes

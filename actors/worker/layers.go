@@ -51,16 +51,8 @@ func inputTotals(spec *entropy.JobSpec) (files int, size int64) {
 
 // openBlob downloads content for the cache, starting at offset.
 func (n *Node) openBlob(ctx context.Context, hash string, offset int64) (io.ReadCloser, error) {
-	type resumer interface {
-		OpenBlobAt(ctx context.Context, sha256 string, offset int64) (io.ReadCloser, error)
-	}
 	return n.download(ctx, offset, func(ctx context.Context, offset int64) (io.ReadCloser, error) {
-		if s, ok := n.conf.Service.(resumer); ok && offset > 0 {
-			if r, err := s.OpenBlobAt(ctx, hash, offset); entropy.ErrorCode(err) != entropy.CodeInvalid { // an older control plane rejects offsets
-				return r, err
-			}
-		}
-		return cache.Source(n.conf.Service.OpenBlob).At(ctx, hash, offset)
+		return n.conf.Service.OpenBlob(ctx, hash, offset)
 	})
 }
 
@@ -152,11 +144,7 @@ func (n *Node) readManifest(ctx context.Context, hash string) ([]byte, error) {
 }
 
 func (n *Node) jobResults(ctx context.Context, a *jobs.Assignment) (jobs.JobResults, error) {
-	service, ok := n.conf.Service.(jobs.ResultWorkerService)
-	if !ok {
-		return jobs.JobResults{}, entropy.Errorf(entropy.CodeInvalid, "this worker's connection does not support results as inputs")
-	}
-	return service.JobResults(ctx, entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID})
+	return n.conf.Service.JobResults(ctx, entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID})
 }
 
 // fetchInputLayer returns one layer with a job's input files, input trees and any results of other jobs that it uses as inputs.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
-	"github.com/entropy-fabric/entropy/actors/worker/cache"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
@@ -41,11 +40,7 @@ type link struct {
 	node        *Node     // the worker's latest agent
 }
 
-var _ interface {
-	service.WorkerService
-	jobs.ResultWorkerService
-	jobs.TunnelWorkerService
-} = (*link)(nil)
+var _ service.WorkerService = (*link)(nil)
 
 // fault is a failure injected into one call.
 type fault int
@@ -256,13 +251,9 @@ func (l *link) AppendLog(ctx context.Context, u jobs.LogUpload, p []byte) (int64
 	return call(ctx, l, "log", p, func(s *actors.System, ctx context.Context, p []byte) (int64, error) { return s.AppendLog(ctx, u, p) })
 }
 
-func (l *link) OpenBlob(ctx context.Context, hash string) (io.ReadCloser, error) {
-	return l.OpenBlobAt(ctx, hash, 0)
-}
-
-func (l *link) OpenBlobAt(ctx context.Context, hash string, offset int64) (io.ReadCloser, error) {
+func (l *link) OpenBlob(ctx context.Context, hash string, offset int64) (io.ReadCloser, error) {
 	return call(ctx, l, "blob", hash, func(s *actors.System, ctx context.Context, hash string) (io.ReadCloser, error) {
-		r, err := cache.Source(s.OpenBlob).At(ctx, hash, offset)
+		r, err := s.OpenBlob(ctx, hash, offset)
 		if err != nil {
 			return nil, err
 		}

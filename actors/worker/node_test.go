@@ -218,7 +218,7 @@ func TestLostRepliesAreRepeated(t *testing.T) {
 // wrongInputs is a control plane whose inputs arrive damaged.
 type wrongInputs struct{ *fabric }
 
-func (wrongInputs) OpenBlob(context.Context, string) (io.ReadCloser, error) {
+func (wrongInputs) OpenBlob(context.Context, string, int64) (io.ReadCloser, error) {
 	return io.NopCloser(strings.NewReader("y")), nil
 }
 

@@ -77,7 +77,7 @@ func TestSecretsReachTheirJobs(t *testing.T) {
 	secrets := map[string]string{"KEPT": "hf", "FILED": "file:" + file}
 	var seen map[string]string
 	dir := t.TempDir()
-	n := f.startNode(Config{Service: f, Exec: true, DataDir: dir, ContainerRuntime: container.Docker, Handlers: map[string]Handler{"h": func(_ context.Context, r *Run) (any, error) {
+	n := f.startNode(Config{Secrets: f, Exec: true, DataDir: dir, ContainerRuntime: container.Docker, Handlers: map[string]Handler{"h": func(_ context.Context, r *Run) (any, error) {
 		seen = r.Env
 		return nil, nil
 	}}})
@@ -143,7 +143,7 @@ func TestSecretsThatCannotBeHad(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := &keeper{fabric: newFabric(t), err: entropy.Errorf(entropy.CodeNotFound, "the tenant blue has no secret hf")}
-	f.startNode(Config{Service: f, Exec: true, Slots: 16})
+	f.startNode(Config{Secrets: f, Exec: true, Slots: 16})
 	jobs := map[string]*attempt{}
 	for ref, why := range map[string]string{"hf": "has no secret hf", "file:" + path("none"): "no such file", "file:" + dir: "not a regular file", "file:" + path("pipe"): "not a regular file",
 		"file:" + path("empty"): "is empty", "file:" + path("nul"): "NUL", "file:" + path("large"): "larger"} {
@@ -184,7 +184,7 @@ func TestSecretsThatTheOwnerNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := &keeper{fabric: newFabric(t)}
-	f.startNode(Config{Service: f, Exec: true, Allow: filepath.Join(dir, "allow.yaml")})
+	f.startNode(Config{Secrets: f, Exec: true, Allow: filepath.Join(dir, "allow.yaml")})
 	submit := func(id, variable, file string) *attempt {
 		spec := script(`test "$TOKEN" = x`)
 		spec.Secrets = map[string]string{variable: "file:" + filepath.Join(dir, file)}

@@ -26,15 +26,14 @@ const (
 // tunnels polls the control plane for tunnel requests and opens a connection for each. Each poll also reports the
 // jobs that their clients have abandoned.
 func (s *session) tunnels() {
-	service, ok := s.n.conf.Service.(jobs.TunnelWorkerService)
-	if !ok || s.n.exec == nil {
+	if s.n.exec == nil {
 		return
 	}
 	room := make(chan struct{}, maxTunnels)
 	wait, since := newBackoff(), time.Now()
 	for s.awaitPoll(s.polls.tunnels) {
 		ctx, cancel := context.WithTimeout(s.ctx, longPoll+pollSlack)
-		reply, err := service.TunnelOrders(ctx, jobs.TunnelPoll{Wait: entropy.Duration(longPoll), Abandoned: s.abandoned(ctx, since)})
+		reply, err := s.n.conf.Service.TunnelOrders(ctx, jobs.TunnelPoll{Wait: entropy.Duration(longPoll), Abandoned: s.abandoned(ctx, since)})
 		cancel()
 		if s.ctx.Err() != nil {
 			return
@@ -56,7 +55,7 @@ func (s *session) tunnels() {
 			case room <- struct{}{}:
 				s.work.Go(func() {
 					defer func() { <-room }()
-					s.tunnel(service, o)
+					s.tunnel(o)
 				})
 			default:
 				s.n.log.Warn("too many tunnels; refusing a new one", slog.Int("limit", maxTunnels))
@@ -81,10 +80,10 @@ func (s *session) abandoned(ctx context.Context, since time.Time) []entropy.Held
 }
 
 // tunnel carries one tunnel until either side ends.
-func (s *session) tunnel(service jobs.TunnelWorkerService, o jobs.TunnelOrder) {
+func (s *session) tunnel(o jobs.TunnelOrder) {
 	ctx, cancel := context.WithTimeout(s.ctx, callTimeout)
 	defer cancel()
-	conn, err := service.AnswerTunnel(ctx, o.ID)
+	conn, err := s.n.conf.Service.AnswerTunnel(ctx, o.ID)
 	if err != nil {
 		if s.ctx.Err() == nil && entropy.ErrorCode(err) != entropy.CodeNotFound { // NotFound means that the client has given up
 			s.n.logCallError("a tunnel could not be opened", err)

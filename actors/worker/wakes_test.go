@@ -24,7 +24,7 @@ type wakeLab struct {
 func newWakeLab(t *testing.T) *wakeLab {
 	l := &wakeLab{keeper: &keeper{fabric: newFabric(t), values: map[string][]byte{jobs.EnvToken: []byte("ent_job_1")}}, dir: t.TempDir()}
 	l.servers.Store("http://127.0.0.1:1")
-	l.node = l.startNode(Config{Service: l.keeper, Exec: true, Slots: 1, DataDir: l.dir, Server: func() string { return l.servers.Load().(string) }})
+	l.node = l.startNode(Config{Secrets: l.keeper, Exec: true, Slots: 1, DataDir: l.dir, Server: func() string { return l.servers.Load().(string) }})
 	return l
 }
 

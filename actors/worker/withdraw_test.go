@@ -17,8 +17,8 @@ import (
 // slowInputs is a control plane whose input downloads start but never finish.
 type slowInputs struct{ *fabric }
 
-func (s slowInputs) OpenBlob(ctx context.Context, hash string) (io.ReadCloser, error) {
-	_, err := s.fabric.OpenBlob(ctx, hash)
+func (s slowInputs) OpenBlob(ctx context.Context, hash string, offset int64) (io.ReadCloser, error) {
+	_, err := s.fabric.OpenBlob(ctx, hash, offset)
 	r, w := io.Pipe()
 	context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
 	return r, err

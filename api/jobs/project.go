@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"context"
 	"encoding/json"
 	"slices"
 	"strings"
@@ -182,13 +181,6 @@ type JobResults struct {
 	// Directory tells the worker of a batch job how to rebuild the job's copy of the submitter's directory from Inputs.
 	// The format is internal.
 	Directory json.RawMessage `json:"directory,omitempty"`
-}
-
-// ResultWorkerService gives a worker the inputs that come from other jobs. A Client implements it.
-type ResultWorkerService interface {
-	// JobResults lists the files of the dependencies that have [Dependency.Into] set. It returns CodeInvalid if some no
-	// longer exist, and CodeSuperseded if the worker does not hold the assignment.
-	JobResults(ctx context.Context, assignment Held) (JobResults, error)
 }
 
 // ParseInputFrom reads "[DIR=]JOB[:end]". Without DIR, Into is ".", and the caller chooses a directory.

@@ -37,15 +37,6 @@ type TunnelRequest struct {
 	Exec *Exec
 }
 
-// TunnelWorkerService is the worker's side of [TunnelService]. The worker polls for tunnel orders and opens a
-// connection for each.
-type TunnelWorkerService interface {
-	// TunnelOrders blocks until a tunnel is requested or Wait elapses. An order may be redelivered until it is answered.
-	TunnelOrders(ctx context.Context, q TunnelPoll) (TunnelOrders, error)
-	// AnswerTunnel returns the connection for an order, or CodeNotFound if the client is no longer waiting.
-	AnswerTunnel(ctx context.Context, id string) (io.ReadWriteCloser, error)
-}
-
 // TunnelPoll is a worker's long poll for tunnel orders.
 type TunnelPoll struct {
 	Wait core.Duration `json:"wait,omitzero"`

@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 
-	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
@@ -62,48 +61,24 @@ func (l asWorker) AppendLog(ctx context.Context, u jobs.LogUpload, p []byte) (in
 	return l.inner.AppendLog(l.as(ctx), u, p)
 }
 
-func (l asWorker) OpenBlob(ctx context.Context, hash string) (io.ReadCloser, error) {
-	return l.inner.OpenBlob(l.as(ctx), hash)
+func (l asWorker) OpenBlob(ctx context.Context, hash string, offset int64) (io.ReadCloser, error) {
+	return l.inner.OpenBlob(l.as(ctx), hash, offset)
 }
 
 func (l asWorker) Leave(ctx context.Context, r jobs.LeaveRequest) error {
 	return l.inner.Leave(l.as(ctx), r)
 }
 
-// TunnelOrders implements [jobs.TunnelWorkerService] if the wrapped service does.
 func (l asWorker) TunnelOrders(ctx context.Context, q jobs.TunnelPoll) (jobs.TunnelOrders, error) {
-	if t, ok := l.inner.(jobs.TunnelWorkerService); ok {
-		return t.TunnelOrders(l.as(ctx), q)
-	}
-	return jobs.TunnelOrders{}, errNoTunnels()
+	return l.inner.TunnelOrders(l.as(ctx), q)
 }
 
-// AnswerTunnel implements [jobs.TunnelWorkerService].
 func (l asWorker) AnswerTunnel(ctx context.Context, id string) (io.ReadWriteCloser, error) {
-	if t, ok := l.inner.(jobs.TunnelWorkerService); ok {
-		return t.AnswerTunnel(l.as(ctx), id)
-	}
-	return nil, errNoTunnels()
+	return l.inner.AnswerTunnel(l.as(ctx), id)
 }
 
-// JobSecrets implements [SecretWorkerService] if the wrapped service does.
-func (l asWorker) JobSecrets(ctx context.Context, assignment jobs.Held) (auth.SecretValues, error) {
-	if s, ok := l.inner.(SecretWorkerService); ok {
-		return s.JobSecrets(l.as(ctx), assignment)
-	}
-	return auth.SecretValues{}, core.Errorf(core.CodeNotFound, "this control plane does not support secrets")
-}
-
-// JobResults implements [jobs.ResultWorkerService] if the wrapped service does.
 func (l asWorker) JobResults(ctx context.Context, assignment jobs.Held) (jobs.JobResults, error) {
-	if s, ok := l.inner.(jobs.ResultWorkerService); ok {
-		return s.JobResults(l.as(ctx), assignment)
-	}
-	return jobs.JobResults{}, core.Errorf(core.CodeInvalid, "this control plane does not support results as inputs")
-}
-
-func errNoTunnels() error {
-	return core.Errorf(core.CodeNotFound, "this control plane does not support tunnels")
+	return l.inner.JobResults(l.as(ctx), assignment)
 }
 
 func (l asWorker) OfferCheckpoint(ctx context.Context, o jobs.CheckpointOffer) error {

@@ -148,8 +148,15 @@ type WorkerService interface {
 	// overlapping ranges are harmless, and a write beyond the stored size stores nothing. It can return CodeSuperseded
 	// or CodeTooLarge.
 	AppendLog(ctx context.Context, u jobs.LogUpload, p []byte) (stored int64, err error)
-	// OpenBlob returns the content of a job's input, or CodeNotFound. The caller must close it.
-	OpenBlob(ctx context.Context, sha256 string) (io.ReadCloser, error)
+	// OpenBlob returns the content of a job's input from an offset on, or CodeNotFound. The caller must close it.
+	OpenBlob(ctx context.Context, sha256 string, offset int64) (io.ReadCloser, error)
+	// JobResults lists the files of the dependencies that have [jobs.Dependency.Into] set. It returns CodeInvalid if some no
+	// longer exist, and CodeSuperseded if the worker does not hold the assignment.
+	JobResults(ctx context.Context, assignment jobs.Held) (jobs.JobResults, error)
+	// TunnelOrders blocks until a tunnel is requested or Wait elapses. An order may be redelivered until it is answered.
+	TunnelOrders(ctx context.Context, q jobs.TunnelPoll) (jobs.TunnelOrders, error)
+	// AnswerTunnel returns the connection for an order, or CodeNotFound if the client is no longer waiting.
+	AnswerTunnel(ctx context.Context, id string) (io.ReadWriteCloser, error)
 	jobs.CheckpointService
 	// Leave announces a planned stop of the agent. With Final, the worker leaves the fleet; otherwise its leases remain
 	// valid until they expire.
@@ -334,7 +341,8 @@ type Alarm struct {
 	Hint    string `json:"hint,omitempty"` // the next step, unless Text includes it
 }
 
-// SecretWorkerService lets a worker fetch its jobs' secrets from the control plane. A Client implements it.
+// SecretWorkerService lets a worker fetch its jobs' secrets from the control plane. The vault provides it, and not the
+// actors, which never see a secret.
 type SecretWorkerService interface {
 	// JobSecrets returns secret values by environment variable. It returns CodeSuperseded if the worker does not hold
 	// the assignment or it has ended, and CodeNotFound if a secret does not exist.

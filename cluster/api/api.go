@@ -49,7 +49,7 @@ type Config struct {
 	// accepted. The owner of Auth must load the known keys at startup.
 	Auth *identity.Authenticator
 	// Tunnels connects clients to endpoints on workers; nil disables tunnels.
-	Tunnels Tunnels
+	Tunnels jobs.TunnelService
 	// Batch prepares jobs for the sbatch command. If it is nil, its routes return 404.
 	Batch jobs.BatchService
 	// Tokens manages tokens and enrolls workers. If it is nil, those routes are disabled and a join token can
@@ -98,8 +98,6 @@ type Config struct {
 	Tenants func(ctx context.Context) ([]service.TenantInfo, error)
 	// Disk measures and frees the disk space of tenants; nil means 404.
 	Disk service.DiskService
-	// Transfers lists the results of other jobs that a job takes as inputs; nil means 404.
-	Transfers Transfers
 	// Waiting explains why jobs have not started yet; nil means 404.
 	Waiting func(ctx context.Context) ([]jobs.Waiting, error)
 	// Overview reports what needs attention, and sorts job lists; nil means 404.

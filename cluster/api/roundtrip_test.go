@@ -20,7 +20,8 @@ import (
 
 // recorder implements Service and WorkerService. It records its arguments and returns values with every field set.
 type recorder struct {
-	entropy.Service // nil, for the methods that have tests of their own
+	service.WorkerService // for the methods that no test here calls
+	entropy.Service       // nil, for the methods that have tests of their own
 
 	got  []any
 	fill func(v any)
@@ -209,8 +210,8 @@ func (r *recorder) AppendLog(_ context.Context, u jobs.LogUpload, p []byte) (int
 	return 78, nil
 }
 
-func (r *recorder) OpenBlob(_ context.Context, sum string) (io.ReadCloser, error) {
-	r.got = []any{sum}
+func (r *recorder) OpenBlob(_ context.Context, sum string, offset int64) (io.ReadCloser, error) {
+	r.got = []any{sum, offset}
 	return io.NopCloser(strings.NewReader(content)), nil
 }
 
@@ -436,8 +437,8 @@ func TestWorkerServiceCarriesEveryField(t *testing.T) {
 	lu := jobs.LogUpload{JobID: "j1", AssignmentID: "a1", Stream: "stderr", Offset: 12}
 	size, err = ws.AppendLog(ctx, lu, []byte(content))
 	check("AppendLog", err, size, int64(78), lu, content)
-	blob, err := ws.OpenBlob(ctx, otherSum)
-	check("OpenBlob", err, nil, nil, otherSum)
+	blob, err := ws.OpenBlob(ctx, otherSum, 5)
+	check("OpenBlob", err, nil, nil, otherSum, int64(5))
 	wantContent(t, blob)
 	err = ws.Leave(ctx, jobs.LeaveRequest{Incarnation: 3, Final: true})
 	check("Leave", err, nil, nil, jobs.LeaveRequest{Incarnation: 3, Final: true})

@@ -2,26 +2,12 @@ package api
 
 import (
 	"cmp"
-	"io"
 	"math"
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 )
-
-// Transfers lists the results of other jobs that a job takes as inputs.
-type Transfers interface {
-	jobs.ResultWorkerService
-}
-
-func (s *Server) needTransfers() error {
-	if s.conf.Transfers == nil {
-		return entropy.Errorf(entropy.CodeNotFound, "this server does not support results as inputs")
-	}
-	return nil
-}
 
 func (s *Server) resumeBlob(w *response, r *http.Request) error {
 	q, sum := newQuery(r), r.PathValue("sha256")
@@ -51,18 +37,8 @@ func (s *Server) resumeBlob(w *response, r *http.Request) error {
 
 func (s *Server) jobResults(w *response, r *http.Request) error {
 	var held entropy.Held
-	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &held), s.needTransfers()); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &held)); err != nil {
 		return err
 	}
-	return w.result(s.conf.Transfers.JobResults(r.Context(), held))
-}
-
-// skipTo advances content, which must be at its start, to offset.
-func skipTo(content io.Reader, offset int64) (err error) {
-	if seeker, ok := content.(io.Seeker); ok {
-		_, err = seeker.Seek(offset, io.SeekStart)
-	} else {
-		_, err = io.CopyN(io.Discard, content, offset)
-	}
-	return err
+	return w.result(s.conf.Worker.JobResults(r.Context(), held))
 }

@@ -15,12 +15,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/service"
 )
 
-// Tunnels connects clients to workers. The control plane implements it.
-type Tunnels interface {
-	jobs.TunnelService
-	jobs.TunnelWorkerService
-}
-
 // tunnelIdle is the idle timeout of a tunnel. Both ends send keep-alives far more often.
 const tunnelIdle = 2 * time.Minute
 
@@ -71,21 +65,15 @@ func (s *Server) tunnelOrders(w *response, r *http.Request) error {
 	if err := readWorker(w, r, batchBody, &body); err != nil {
 		return err
 	}
-	if s.conf.Tunnels == nil {
-		return errNoTunnels
-	}
 	body.Wait = clampWait(body.Wait)
-	return w.result(s.conf.Tunnels.TunnelOrders(r.Context(), body))
+	return w.result(s.conf.Worker.TunnelOrders(r.Context(), body))
 }
 
 func (s *Server) answerTunnel(w *response, r *http.Request) error {
 	if err := cmp.Or(noQuery(r), wantsTunnel(r)); err != nil {
 		return err
 	}
-	if s.conf.Tunnels == nil {
-		return errNoTunnels
-	}
-	conn, err := s.conf.Tunnels.AnswerTunnel(r.Context(), r.PathValue("id"))
+	conn, err := s.conf.Worker.AnswerTunnel(r.Context(), r.PathValue("id"))
 	if err != nil {
 		return err
 	}

@@ -8,12 +8,16 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
 
 // mirror is a fake tunnel service that connects a client to a worker through an in-memory pipe.
-type mirror struct{ worker chan io.ReadWriteCloser }
+type mirror struct {
+	service.WorkerService
+	worker chan io.ReadWriteCloser
+}
 
 func (m mirror) OpenTunnel(_ context.Context, r jobs.TunnelRequest) (io.ReadWriteCloser, error) {
 	if r.JobID != "j1" || r.Port != 8888 {
@@ -35,8 +39,9 @@ func (m mirror) AnswerTunnel(context.Context, string) (io.ReadWriteCloser, error
 // A tunnel joins two connections, one opened by the client and one by the worker. Service errors reach the client, and
 // revoking a credential closes its tunnels.
 func TestTunnelOverHTTP(t *testing.T) {
-	m, memory := mirror{make(chan io.ReadWriteCloser, 1)}, entropytest.NewMemory()
-	w := newWorld(t, memory, memory, func(c *api.Config) { c.Tunnels = m })
+	memory := entropytest.NewMemory()
+	m := mirror{memory, make(chan io.ReadWriteCloser, 1)}
+	w := newWorld(t, memory, m, func(c *api.Config) { c.Tunnels = m })
 	client := w.adminClient()
 	w.knowWorker("w1")
 	worker := w.workerClient("w1")

@@ -235,14 +235,11 @@ func (s *Server) openBlob(w *response, r *http.Request) error {
 	if err := cmp.Or(checkHash(sum), q.err()); err != nil {
 		return err
 	}
-	content, err := s.conf.Worker.OpenBlob(r.Context(), sum)
+	content, err := s.conf.Worker.OpenBlob(r.Context(), sum, offset)
 	if err != nil {
 		return err
 	}
 	defer content.Close()
-	if err := skipTo(content, offset); err != nil {
-		return err
-	}
 	w.rc.SetWriteDeadline(time.Now().Add(w.idle))
 	return copyOut(w, r, content)
 }

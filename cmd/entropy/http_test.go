@@ -164,7 +164,7 @@ func TestInputsOverHTTP(t *testing.T) {
 	in := write(t, filepath.Join(t.TempDir(), "data.txt"), "some data")
 	n.ok(t, "submit", "--input", in, "--", "cat", "data.txt")
 	a := n.take(t)
-	r, err := n.worker.OpenBlob(context.Background(), a.Spec.Inputs[0].SHA256)
+	r, err := n.worker.OpenBlob(context.Background(), a.Spec.Inputs[0].SHA256, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

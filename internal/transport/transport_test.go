@@ -299,7 +299,7 @@ func TestClientStall(t *testing.T) {
 	})
 	defer close(release)
 	c := newWorker(t, entropy.ClientConfig{Server: srv.URL, StallTimeout: 50 * time.Millisecond}, "")
-	r, err := c.OpenBlob(t.Context(), "x")
+	r, err := c.OpenBlob(t.Context(), "x", 0)
 	if err == nil { // on a busy machine the wait for the header may already stall
 		defer r.Close()
 		_, err = io.ReadAll(r)

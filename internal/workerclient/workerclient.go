@@ -216,16 +216,11 @@ func (c *Client) AppendLog(ctx context.Context, u jobs.LogUpload, p []byte) (int
 }
 
 // OpenBlob implements [service.WorkerService].
-func (c *Client) OpenBlob(ctx context.Context, sha256 string) (io.ReadCloser, error) {
-	return c.download(ctx, "/v1/worker/blobs/"+url.PathEscape(sha256), nil)
-}
-
-// OpenBlobAt is like [Client.OpenBlob], but starts at offset.
-func (c *Client) OpenBlobAt(ctx context.Context, sha256 string, offset int64) (io.ReadCloser, error) {
+func (c *Client) OpenBlob(ctx context.Context, sha256 string, offset int64) (io.ReadCloser, error) {
 	return c.download(ctx, "/v1/worker/blobs/"+url.PathEscape(sha256), url.Values{"offset": {strconv.FormatInt(offset, 10)}})
 }
 
-// JobResults implements [jobs.ResultWorkerService].
+// JobResults implements [service.WorkerService].
 func (c *Client) JobResults(ctx context.Context, assignment entropy.Held) (jobs.JobResults, error) {
 	var reply jobs.JobResults
 	err := c.Call(ctx, call{Method: "POST", Path: "/v1/worker/results", Body: assignment, Repeatable: true, Out: &reply})
@@ -278,7 +273,7 @@ func checkpointPath(a entropy.AssignmentID, sha256 string) string {
 	return "/v1/worker/checkpoints/" + url.PathEscape(string(a)) + "/" + url.PathEscape(sha256)
 }
 
-// TunnelOrders implements [jobs.TunnelWorkerService].
+// TunnelOrders implements [service.WorkerService].
 func (c *Client) TunnelOrders(ctx context.Context, q jobs.TunnelPoll) (jobs.TunnelOrders, error) {
 	var reply jobs.TunnelOrders
 	q.Wait = min(q.Wait, entropy.Duration(service.MaxWait))
@@ -286,7 +281,7 @@ func (c *Client) TunnelOrders(ctx context.Context, q jobs.TunnelPoll) (jobs.Tunn
 	return reply, err
 }
 
-// AnswerTunnel implements [jobs.TunnelWorkerService].
+// AnswerTunnel implements [service.WorkerService].
 func (c *Client) AnswerTunnel(ctx context.Context, id string) (io.ReadWriteCloser, error) {
 	return c.Upgrade(ctx, service.UpgradeTunnel, call{Method: "GET", Path: "/v1/worker/tunnels/" + url.PathEscape(id)}, nil)
 }

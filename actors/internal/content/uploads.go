@@ -213,7 +213,14 @@ func (s *Service) HasBlobs(ctx context.Context, hashes []string) ([]string, erro
 }
 
 // OpenBlob implements service.WorkerService.
-func (s *Service) OpenBlob(_ context.Context, hash string) (io.ReadCloser, error) {
+func (s *Service) OpenBlob(_ context.Context, hash string, offset int64) (io.ReadCloser, error) {
 	r, _, err := s.cfg.Store.Open(hash)
-	return r, err
+	if err != nil {
+		return nil, err
+	}
+	if _, err := r.Seek(offset, io.SeekStart); err != nil {
+		r.Close()
+		return nil, err
+	}
+	return r, nil
 }

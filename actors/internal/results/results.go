@@ -38,7 +38,7 @@ func New(jobs *jobdir.Directory, store content.Store, cluster Cluster) *Service 
 	return &Service{jobs, store, cluster}
 }
 
-// JobResults implements jobs.ResultWorkerService.
+// JobResults implements service.WorkerService.
 func (s *Service) JobResults(ctx context.Context, held entropy.Held) (results jobs.JobResults, err error) {
 	who := core.PrincipalFrom(ctx)
 	j, err := s.jobs.Journal.Job(ctx, held.JobID)

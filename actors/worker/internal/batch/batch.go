@@ -65,15 +65,12 @@ type Job struct {
 	watcher sync.WaitGroup
 }
 
-// Prepare creates the commands and the variables of a batch job, and may add notes to c. Its errors are the worker's fault.
-func Prepare(conf Config, c *jobs.Completion) (*Job, error) {
+// Prepare creates the commands and the variables of a batch job. Its errors are the worker's fault.
+func Prepare(conf Config) (*Job, error) {
 	j := &Job{Config: conf, enclosing: workspace.Enclosing(conf.Assignment.Spec.Cwd), done: make(chan struct{})}
 	j.steps = j.describe()
 	j.variables = j.slurmVariables()
 	err := j.As.Do(func() error { return cmp.Or(j.steps.Create(j.Program), j.writeLocalHostFiles(), j.prepareLogin()) })
-	if err == nil && j.InCopy {
-		err = j.As.Do(func() error { return j.mergeResults(c) })
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -34,37 +32,6 @@ func Source(a *jobs.Assignment) jobdir.Source {
 		s.Staged.Root = slurm.ResultRoot(s.Staged.Dirs[0])
 	}
 	return s
-}
-
-// mergeResults moves the files that the job's dependencies wrote into its copy of the directory. It is needed only with
-// an older control plane; otherwise jobdir.Restore has already placed the files.
-func (j *Job) mergeResults(c *jobs.Completion) error {
-	root, err := os.OpenRoot(j.Workdir)
-	if err != nil {
-		return err
-	}
-	defer root.Close()
-	for _, d := range j.Assignment.Spec.After {
-		skip := slurm.ResultDepth(d.Into)
-		if skip == 0 {
-			continue
-		}
-		err := fs.WalkDir(root.FS(), d.Into, func(name string, e fs.DirEntry, err error) error {
-			if parts := strings.SplitN(name, "/", skip+1); err == nil && !e.IsDir() && len(parts) > skip {
-				if err := errors.Join(root.MkdirAll(filepath.Dir(parts[skip]), 0o777), root.Rename(name, parts[skip])); err != nil {
-					c.Notes = append(c.Notes, cut(fmt.Sprintf("the result %s of job %s is not in the working directory: %v", parts[skip], d.Job, err)))
-				}
-			}
-			return err
-		})
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // a job without results has no directory
-			return err
-		}
-		if err := root.RemoveAll(d.Into); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // noteReplacedDir adds a note to the job's output if its directory was replaced after submission.

@@ -10,7 +10,6 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/filetest"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // newJob returns job 7, which runs in a directory with the given files.
@@ -60,33 +59,4 @@ func TestOldOutputThatCannotBeRenamedIsNotOverwritten(t *testing.T) {
 		t.Errorf("got %v, want a refusal", err)
 	}
 	filetest.Want(t, j.Workdir, files)
-}
-
-func TestMergeResults(t *testing.T) {
-	job, array := slurm.ResultDir(0, false), slurm.ResultDir(1, true)
-	j := newJob(t, entropy.Batch{}, filetest.Tree{
-		"model": "submitted", "code": "submitted", "taken/file": "submitted", "data/file": "an input",
-		job + "/model": "trained", job + "/taken": "a file", array + "/3/out/part": "of a member",
-	})
-	j.Assignment.Spec.After = []entropy.Dependency{{Into: job}, {Into: array}, {Into: "data"}, {Into: slurm.ResultDir(3, false)}}
-	var c jobs.Completion
-	filetest.Must(t, j.mergeResults(&c))
-	filetest.Want(t, j.Workdir, filetest.Tree{
-		"model": "trained", "code": "submitted", "taken/file": "submitted", "data/file": "an input", "out/part": "of a member",
-	})
-	if len(c.Notes) != 1 || !strings.Contains(c.Notes[0], "taken") {
-		t.Errorf("the notes are %q; want one for the result that has no place", c.Notes)
-	}
-}
-
-func TestResultsThatCannotBeListedAreNotRemoved(t *testing.T) {
-	merged, unlisted, outside := slurm.ResultDir(0, false), slurm.ResultDir(1, false), t.TempDir()
-	filetest.Write(t, outside, filetest.Tree{"model": "outside"})
-	j := newJob(t, entropy.Batch{}, filetest.Tree{"model": "submitted", merged + "/log": "merged", unlisted: "-> " + outside})
-	j.Assignment.Spec.After = []entropy.Dependency{{Into: merged}, {Into: unlisted}}
-	if err := j.mergeResults(new(jobs.Completion)); err == nil {
-		t.Error("the job would start without the results")
-	}
-	filetest.Want(t, j.Workdir, filetest.Tree{"model": "submitted", "log": "merged", unlisted: "-> " + outside})
-	filetest.Want(t, outside, filetest.Tree{"model": "outside"})
 }

@@ -60,16 +60,15 @@ type Copy struct {
 // PermanentError means that no attempt of the job can get its files.
 type PermanentError struct{ error }
 
-// Restore adds the files of a job's earlier attempts or dependencies to its copy, and any warnings to c. It returns nil
-// if files are staged without a description, as by an earlier release; the caller must then place them. Any error other
-// than a [PermanentError] is the worker's fault.
+// Restore adds the files of a job's earlier attempts or dependencies to its copy, and any warnings to c. Any error
+// other than a [PermanentError] is the worker's fault.
 func Restore(conf Config, c *jobs.Completion) (*Copy, error) {
 	start, err := jobcopy.Start.Read(conf.Workspace.Path())
 	switch {
 	case err != nil:
 		return nil, err
 	case start == nil && len(conf.Staged.Dirs) > 0:
-		return nil, nil
+		return nil, errors.New("the files of its dependencies have no description")
 	case start == nil:
 		start = new(shipped.Start)
 	case start.Problem != "":
