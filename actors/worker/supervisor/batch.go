@@ -27,7 +27,7 @@ func (r *run) beginBatch(b *slot, c *jobs.Completion) error {
 			Denied: func(err error) error { return denied(&it.As, err) },
 			Signal: func(number unix.Signal, steps bool) bool { return r.deliver(number, Signal{Steps: steps}) },
 			Stop:   func(reason entropy.Reason) { r.e.watch.Stop(it.Assignment.AssignmentID, reason) },
-		}, c)
+		})
 	}
 	if err != nil {
 		return workerFault(fmt.Errorf("prepare the batch job: %w", err))
