@@ -1,8 +1,8 @@
 // Package reasons recognizes the messages and notes of Entropy that other code acts on.
 //
-// Such a text has no field for its reason. It is stored in journals and spools, or it passes between releases, and an
-// earlier control plane rejects a field that it does not know. A released text therefore never changes: to reword one,
-// add the new text after it. The Python client has reasons.py, and the console has reasons.ts.
+// Such a text has no field for its reason. It is stored in journals and spools, or it passes between releases.
+// A released text therefore never changes: to reword one, add the new text after it.
+// The Python client has reasons.py, and the console has reasons.ts.
 package reasons
 
 import (
@@ -98,19 +98,6 @@ var (
 
 // InARow is in the explanation of an anomaly that is a streak.
 var InARow = anywhere(" in a row ")
-
-// NoLevel reports whether the control plane behind a client has stated no API level. That is so up to release 0.5.0, and
-// only the refusals below tell those releases apart. For anything newer, compare the level.
-func NoLevel(client any) bool {
-	level := 0
-	if c, ok := client.(interface{ APILevel() (int, bool) }); ok {
-		level, _ = c.APILevel()
-	}
-	return level == 0
-}
-
-// UnknownField is the refusal of a JSON field whose path ends with this name.
-func UnknownField(name string) Reason { return anywhere(name + ": there is no such field") }
 
 // A Reason is what some released texts mean.
 type Reason struct {

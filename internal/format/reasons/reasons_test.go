@@ -83,8 +83,6 @@ var released = []struct {
 	{InARow.In, "actors/analyzer", "3 {long runs in a row since} 10:00"},
 	{InARow.In, "actors/analyzer", "3 {cases in a row since} 10:00 have waited"},
 
-	{UnknownField("origin").In, "internal/format/strictjson", "origin: {there is no such field}"},
-
 	// Only the Python client or the console looks for these.
 	{nil, "actors/worker/internal/undeclared", "to keep files, {use --here or --artifact}"},
 	{nil, "fabric/internal/history", "{started anew}"},
@@ -138,7 +136,6 @@ func TestSimilarTextsAreNotRecognized(t *testing.T) {
 		"write out: disk quota exceeded: no room":    OverQuota,
 		"w1 cannot use the job's account: no UID":    NoHome,
 		"standard output was not stored completely":  StderrNotStored,
-		"devices: there is no such field":            UnknownField("origin"),
 	} {
 		if _, _, found := r.Cut(message); found || r.In(message) {
 			t.Errorf("%q is taken for %q", message, r)
