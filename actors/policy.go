@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -57,7 +58,8 @@ func (s *System) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Ope
 	if err := s.checkNewPins(ctx, now.Retention.Pinned, p.Retention.Pinned); err != nil {
 		return entropy.Policy{}, err
 	}
-	p.Limits, p.ShowGPUHolders = nilIfZero(p.Limits), nilIfZero(p.ShowGPUHolders)
+	// A change that omits one of these settings keeps it.
+	p.UIDRange, p.Limits, p.ShowGPUHolders = cmp.Or(p.UIDRange, now.UIDRange), orKept(p.Limits, now.Limits), orKept(p.ShowGPUHolders, now.ShowGPUHolders)
 	if p.NextJobNumber != now.NextJobNumber {
 		if err := s.numbers.checkUnused(p.NextJobNumber); err != nil {
 			return entropy.Policy{}, err
@@ -81,12 +83,12 @@ func (s *System) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Ope
 	return *next, nil
 }
 
-// nilIfZero gives a setting that is switched off a single representation.
-func nilIfZero[T comparable](p *T) *T {
-	if p != nil && *p == *new(T) {
+// orKept returns a setting's new value, or the old one if that is nil. It returns nil for the zero value.
+func orKept[T comparable](next, old *T) *T {
+	if next != nil && *next == *new(T) {
 		return nil
 	}
-	return p
+	return cmp.Or(next, old)
 }
 
 // sameExecutor reports whether two command policies name the same executor.

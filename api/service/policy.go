@@ -63,9 +63,10 @@ type Policy struct {
 	// UIDRange is the range of UIDs for users' lasting accounts, as FIRST-LAST. "" means 2010000000-2139999999. A user
 	// who has no UID in the range gets a new account.
 	UIDRange string `json:"uid_range,omitempty"`
-	// ShowGPUHolders shows every user who holds each GPU, since when, and the time limit.
+	// ShowGPUHolders shows every user who holds each GPU, since when, and the time limit. In a change, nil keeps the
+	// current value.
 	ShowGPUHolders *bool `json:"show_gpu_holders,omitempty"`
-	// Limits are the default and the maximum of each job's time limit and memory.
+	// Limits are the default and the maximum of each job's time limit and memory. In a change, nil keeps the current ones.
 	Limits *JobLimits `json:"limits,omitempty"`
 }
 
