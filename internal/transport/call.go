@@ -227,7 +227,6 @@ func (c *Client) send(req *http.Request) (resp *http.Response, sent bool, err er
 	}
 	if err = c.checkEpoch(resp); err == nil {
 		c.learn(req, resp)
-		c.noteLevel(resp.Header)
 		err = c.checkAnswer(req, resp)
 	}
 	if err != nil {

@@ -10,19 +10,6 @@ import (
 
 const upgradeHint = "the control plane runs an older release than this client, which may be the cause; upgrade the control plane"
 
-// APILevel returns the [core.Level] of the control plane that answered last, and whether one has answered.
-func (c *Client) APILevel() (level int, known bool) {
-	stored := int(c.level.Load())
-	return max(0, stored-1), stored > 0
-}
-
-// noteLevel records the level of a control plane's response.
-func (c *Client) noteLevel(h http.Header) {
-	if h.Get(service.HeaderAPI) != "" {
-		c.level.Store(int32(levelOf(h)) + 1)
-	}
-}
-
 // levelOf returns the level that a response states, or 0 if it states none.
 func levelOf(h http.Header) uint16 {
 	level, _ := strconv.ParseUint(h.Get(service.HeaderAPILevel), 10, 16)

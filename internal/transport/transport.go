@@ -91,8 +91,7 @@ type Client struct {
 	located   atomic.Bool // the client has chosen a server, and no call has failed since
 	missed    atomic.Bool // some call has found no server
 	reach     reachCheck
-	compress  atomic.Bool  // see noteLink
-	level     atomic.Int32 // the last response's API level plus 1; 0 before the first
+	compress  atomic.Bool // see noteLink
 
 	seenMu sync.Mutex
 	seen   core.Position // the newest journal position that a server has reported

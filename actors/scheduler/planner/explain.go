@@ -123,6 +123,9 @@ func (x *explainer) impossible() bool {
 	if spec.Handler == "" && !slices.ContainsFunc(all, func(n *node) bool { return n.worker.RunsCommands() }) {
 		x.add(NoWorkers, "entropy worker --server URL --token-file FILE", "no worker runs commands; those that have joined run only Go handlers")
 	}
+	if x.lacksLevel(all) {
+		return true
+	}
 	for i := range x.g.needs {
 		x.missing(&x.g.needs[i], all)
 	}
@@ -130,6 +133,18 @@ func (x *explainer) impossible() bool {
 		x.excluded(all)
 	}
 	return true
+}
+
+// lacksLevel reports whether some workers lack only the level that the job needs, and if so adds a hurdle.
+func (x *explainer) lacksLevel(all []*node) bool {
+	anyLevel := x.g.spec
+	anyLevel.Require = maps.Clone(anyLevel.Require)
+	delete(anyLevel.Require, jobs.LabelLevel)
+	old := slices.DeleteFunc(slices.Clone(all), func(n *node) bool { return n.worker.Offers(&x.g.spec) || !n.worker.Offers(&anyLevel) })
+	if len(old) > 0 {
+		x.add(OldRelease, "entropy workers", "it needs a newer release than that of %s; upgrade a worker, and let its running jobs finish", human.Some(names(old), 3))
+	}
+	return len(old) > 0
 }
 
 // missing explains each label or resource in n that no worker has. n is one of the job's alternative sets of
@@ -148,10 +163,6 @@ func (x *explainer) missing(n *need, all []*node) {
 			}
 			if k == jobs.LabelWorker {
 				x.add(NoLabel, "entropy workers", "%sit must run on worker %s, but no worker has that name", which, n.Require[k])
-				continue
-			}
-			if k == jobs.LabelLevel {
-				x.add(OldRelease, "entropy workers", "%sit needs a newer release than any worker has; upgrade one, and let its running jobs finish", which)
 				continue
 			}
 			x.add(NoLabel, "entropy worker --label "+label, "%sno worker has the label %s%s%s", which, label, labelValues(all, k), sameModel(all, k, n.Require[k]))
