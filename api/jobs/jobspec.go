@@ -138,7 +138,7 @@ func (s *JobSpec) validatePlace(bad plain.Report) {
 		bad("priority %d must be between %d and %d", s.Priority, MinPriority, MaxPriority)
 	}
 	validateLabels(bad, "labels", s.Labels)
-	validateLabels(bad, "require", s.Require)
+	s.validateRequire(bad)
 	s.validateNeeds(bad)
 	switch s.Disconnect.Worker {
 	case "", DisconnectContinue, DisconnectStop:

@@ -2,9 +2,11 @@ package jobs
 
 import (
 	"maps"
+	"slices"
 	"strconv"
 
 	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
 
 // LabelLevel is the label in which a worker states the lower [core.Level] of its agent and its supervisor. A job that
@@ -22,12 +24,28 @@ const firstLevel = 1
 // level for jobs that may already be stored needs a migration.
 func (s *JobSpec) level() int { return firstLevel }
 
+// featureLabels are the labels that workers had for their features up to release 0.6.0. Stored jobs and that release's
+// clients name them, so requiring one has no effect.
+var featureLabels = []string{"actors", "console", "nodes", "secrets", "signals", "trees", "entropy.batch", "entropy.here", "entropy.pools", "entropy.reuse"}
+
+// validateRequire refuses a feature's label with a value that no worker ever had, which required would ignore.
+func (s *JobSpec) validateRequire(bad plain.Report) {
+	validateLabels(bad, "require", s.Require)
+	for name, value := range s.Require {
+		if value != "yes" && slices.Contains(featureLabels, name) {
+			bad("require: the label %s is reserved; choose another name", name)
+		}
+	}
+}
+
 // required returns the labels that a worker must carry to run the job.
 func (s *JobSpec) required() map[string]string {
 	require := s.Require
-	if s.Console != nil && require["console"] == "yes" { // up to release 0.6.0, an interactive job had to state this
-		require = maps.Clone(require)
-		delete(require, "console")
+	for name := range s.Require {
+		if slices.Contains(featureLabels, name) {
+			require = maps.Clone(require)
+			delete(require, name)
+		}
 	}
 	if level := s.level(); level > firstLevel {
 		return overlay(require, map[string]string{LabelLevel: strconv.Itoa(level)})

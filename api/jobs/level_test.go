@@ -42,14 +42,16 @@ func TestWorkerLevels(t *testing.T) {
 	}
 }
 
-// proves P-4 (upgrades): an interactive job of release 0.6.0 runs on a worker that lacks the label which it names.
-func TestStoredConsoleJobNeedsNoLabel(t *testing.T) {
-	w := Worker{Labels: map[string]string{"zone": "a"}}
-	spec := JobSpec{Command: []string{"sh"}, Console: &Console{}, Require: map[string]string{"console": "yes", "zone": "a"}}
-	if !w.Offers(&spec) || len(spec.Require) != 2 {
-		t.Errorf("offered: %t, with %v", w.Offers(&spec), spec.Require)
+// proves P-4 (upgrades): the retry of an interactive job of release 0.6.0 runs on a worker that lacks the label which it names.
+func TestFeatureLabelsAreNotRequired(t *testing.T) {
+	spec := JobSpec{Command: []string{"sh"}, Require: map[string]string{"console": "yes", "nodes": "yes", "zone": "a"}}
+	for zone, want := range map[string]bool{"a": true, "b": false} {
+		if w := (Worker{Labels: map[string]string{"zone": zone}}); w.Offers(&spec) != want || len(spec.Require) != 3 || spec.Validate() != nil {
+			t.Errorf("in zone %s, offered: %t, with %v, %v", zone, w.Offers(&spec), spec.Require, spec.Validate())
+		}
 	}
-	if spec.Console = nil; w.Offers(&spec) {
-		t.Error("a user's own label named console is ignored")
+	spec.Require["nodes"] = "4"
+	if err := spec.Validate(); err == nil || !strings.Contains(err.Error(), "nodes is reserved") {
+		t.Errorf("a label that would be ignored: %v", err)
 	}
 }

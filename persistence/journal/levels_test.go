@@ -14,8 +14,8 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-// proves P-4 (migrations): format 14 removes the labels that earlier releases added to a job's demand, and keeps those
-// that its submitter wrote. A damaged job does not stop the migration.
+// proves P-4 (migrations): format 14 removes the labels that earlier releases added to a job's demand, and keeps the
+// others, also after an edit. A damaged job does not stop the migration.
 func TestFeatureLabelsAreMigrated(t *testing.T) {
 	t.Parallel()
 	type labels = map[string]string
@@ -29,17 +29,24 @@ func TestFeatureLabelsAreMigrated(t *testing.T) {
 		{entropy.JobSpec{Actor: true, Secrets: secrets, Priority: 3, Require: labels{"zone": "a", "aisle": "b"}}, "actors secrets"},
 		{entropy.JobSpec{Console: &entropy.Console{}, Require: labels{"console": "yes"}}, "console"},
 		{entropy.JobSpec{Console: &entropy.Console{}, Require: labels{"console": "yes", "zone": "a"}}, "console"},
-		{entropy.JobSpec{Secrets: secrets, Require: labels{"trees": "yes", "nodes": "4", "note": `<"é"&>`}}, "secrets"},
+		{entropy.JobSpec{Secrets: secrets, Require: labels{"trees": "yes", "note": `<"é"&>`}}, "secrets"},
 		{entropy.JobSpec{Secrets: secrets, AnyOf: []entropy.Need{{Require: labels{"signals": "yes"}}}, GPU: "h100"}, "secrets"},
 		{entropy.JobSpec{Resources: entropy.Resources{"cpu": 1500}}, "nodes signals trees entropy.batch entropy.here entropy.pools entropy.reuse"},
 		{entropy.JobSpec{Require: labels{"actors": "yes"}}, ""},
+		{entropy.JobSpec{Require: labels{"console": "yes"}}, ""}, // the retry of an interactive job
+		{entropy.JobSpec{Require: labels{"zone": "a"}}, ""},
+		{entropy.JobSpec{Name: "edited", Secrets: secrets, Require: labels{"zone": "a"}}, "secrets"},
 	}
 	path := filepath.Join(t.TempDir(), "journal.db")
 	j := open(t, Config{Path: path})
 	toFormat13 := []string{"PRAGMA user_version=13"}
 	for i, c := range cases {
 		c.spec.Command = []string{"true"}
-		must(t, j, newTracker(fmt.Sprint("j", i)).submit(t, c.spec))
+		k := newTracker(fmt.Sprint("j", i))
+		if must(t, j, k.submit(t, c.spec)); c.spec.Name == "edited" {
+			must(t, j, k.change(t, jobs.Edit{EditRequest: entropy.EditRequest{Change: entropy.SpecChange{Set: entropy.JobSpec{Require: labels{"zone": "b"}}}}}))
+			c.spec, cases[i].spec = k.job.Spec, k.job.Spec
+		}
 		old := c.spec.Demand()
 		old.Actor, old.Require = false, labels{}
 		maps.Copy(old.Require, c.spec.Require)
@@ -73,7 +80,8 @@ func TestFeatureLabelsAreMigrated(t *testing.T) {
 	}
 	verify("after")
 
-	raw(t, path, append(toFormat13, `UPDATE job_spec SET spec='{"comm' WHERE ordinal=(SELECT ordinal FROM job WHERE id='j0')`)...)
+	raw(t, path, append(toFormat13, `UPDATE job_spec SET spec='{"comm' WHERE ordinal=(SELECT ordinal FROM job WHERE id='j1')`,
+		`UPDATE job SET demand='{"require":{"secrets":"yes' WHERE id='j0'`)...)
 	c, err := connect(path, modeCreate, synchronous)
 	if err != nil {
 		t.Fatal(err)
