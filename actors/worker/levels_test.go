@@ -68,7 +68,7 @@ func (f *fabric) alarmsOf(kind string) (texts []string) {
 }
 
 // proves P-4 (upgrades): a worker that is ahead of its control plane takes no jobs and keeps its results, also past the
-// job's time limit. It delivers them once the control plane has been upgraded, and nothing runs twice.
+// job's time limit and through a lost lease. It delivers them once the control plane has been upgraded, and nothing runs twice.
 func TestWorkerAheadOfItsControlPlane(t *testing.T) {
 	virtually(t, func(t *testing.T, f *fabric) {
 		link := f.staged("w")
@@ -80,6 +80,11 @@ func TestWorkerAheadOfItsControlPlane(t *testing.T) {
 		link.behind.Store(true)
 		pass(30 * time.Second)
 		queued := f.submit("queued", sleep(time.Second))
+		f.await(t, "the result", func() bool { return n.Stats().Spooled == 1 })
+		f.cut()
+		f.await(t, "the loss", func() bool { return f.job(running).Losses == 1 })
+		pass(time.Minute)
+		f.heal()
 		pass(30 * time.Minute)
 		if a, b := f.job(running), f.job(queued); a.State != entropy.Running || a.Losses != 0 || b.State != entropy.Pending || n.Stats().Spooled != 1 {
 			t.Errorf("the jobs are %s (%d losses) and %s, and the worker has %+v", a.State, a.Losses, b.State, n.Stats())

@@ -13,7 +13,6 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
-	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -229,13 +228,6 @@ func (n *Node) registered(reg jobs.Registered) {
 		slog.Duration("lease_ttl", reg.LeaseTTL.D()), slog.Int("held", len(reg.Held)), slog.Int("to_stop", len(stops)))
 }
 
-// aheadReason is the condition that a worker reports to a control plane of a lower level, which raises it as an alarm.
-const aheadReason = "it runs a newer release than the control plane; its jobs continue, and their results wait until you upgrade the control plane"
-
-// aheadOfControl reports whether the worker's release is newer than the control plane's. It then only renews its leases,
-// because the control plane might refuse or misread its other messages.
-func (s *session) aheadOfControl() bool { return s.reg.Level < core.Level }
-
 // run runs the session's goroutines until the session becomes stale or the node stops.
 func (s *session) run(claiming context.Context) {
 	if s.aheadOfControl() {
@@ -365,9 +357,7 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 	beat.Unextended, s.unextended = s.unextended, nil
 	beat.Limits = s.limits.take()
 	beat.Evacuation, beat.Warnings, beat.Unfit = s.n.evac.current(), s.n.triggers.warned(), s.n.unfit()
-	if s.aheadOfControl() {
-		beat.Unfit = cmp.Or(beat.Unfit, aheadReason)
-	}
+	s.reportLevels(&beat)
 	wall := time.Now()
 	beat.Clock = &jobs.ClockReading{At: wall.UTC(), Unset: entropy.Duration(s.n.clock.Look(wall, sent))}
 	reply, err := s.sendHeartbeat(ctx, &beat)

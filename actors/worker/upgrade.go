@@ -101,20 +101,6 @@ func (r *renewal) reset() {
 	r.watched, r.until = nil, time.Time{}
 }
 
-// level returns the highest level of the jobs that both the agent and its supervisor can run. A supervisor that is too old
-// for any job counts as outdated instead, because the worker needs no upgrade.
-func (n *Node) level() int {
-	if n.exec == nil {
-		return core.Level
-	}
-	n.exec.mu.Lock()
-	defer n.exec.mu.Unlock()
-	if n.exec.client == nil { // the next supervisor runs this release
-		return core.Level
-	}
-	return min(max(n.exec.client.Hello().Level, core.OldestLevel), core.Level)
-}
-
 // earlier reports whether the supervisor is of another release. It still gets the jobs of its level.
 func (r *remote) earlier() bool {
 	r.mu.Lock()
@@ -127,8 +113,8 @@ func (r *remote) earlier() bool {
 }
 
 // outdated reports whether the supervisor would run new jobs wrongly: because its release is too
-// old, under the worker's account although they should have another, or with the umask,
-// limits or open files of an earlier agent.
+// old, under the worker's account although they should have another, or with the umask
+// or limits of an earlier agent.
 func (r *remote) outdated() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

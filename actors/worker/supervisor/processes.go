@@ -17,6 +17,9 @@ func (c *Client) Processes(ctx context.Context, id entropy.AssignmentID) (pids [
 // ProcessOwner returns the ID under which an assignment's processes and temporary directory are kept. That is the ID of its
 // interpreter while it runs in one, and otherwise its own.
 func (c *Client) ProcessOwner(ctx context.Context, id entropy.AssignmentID) (owner entropy.AssignmentID, err error) {
+	if c.hello.Level == 0 { // it still runs its actors, and none of them in an interpreter
+		return id, nil
+	}
 	err = c.call(ctx, opOwner, attachBody{id}, &owner)
 	return owner, err
 }
