@@ -35,7 +35,7 @@ func (f *eventFile) detectFor(ctx context.Context, in entropy.IngestService, all
 	case known && local:
 		return cli.Usagef("%s: the control plane's rules read this file, so --source and --times do not apply", f.name).
 			WithHint("change those rules, or map the file yourself with --time or --normalize")
-	case local, !known && (!f.piped || f.format != records.JSON): // a pipe's first objects say little about the rest
+	case local, len(results) > 0 && !known && (!f.piped || f.format != records.JSON): // a pipe's first objects say little about the rest
 		return undetected
 	}
 	if f.raw = true; undetected == nil && known && f.ordersLike(results) {
@@ -74,6 +74,9 @@ func (f *eventFile) dryRun(ctx context.Context, in entropy.IngestService) (resul
 		if size += len(rec.Data); size < batchBytes {
 			r.Items = append(r.Items, rec.Data)
 		}
+	}
+	if len(r.Items) == 0 { // the first record is too large
+		return nil, nil
 	}
 	err = f.a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
 		results, err = in.IngestFile(ctx, r)

@@ -22,8 +22,8 @@ func drawActor(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 		return nil
 	}
 	v, err := service.InspectActor(ctx, j.ID)
-	switch {
-	case entropy.ErrorCode(err) == entropy.CodeForbidden:
+	switch code := entropy.ErrorCode(err); {
+	case code == entropy.CodeForbidden, code == entropy.CodeNotFound: // a job's token may not inspect its descendants
 		return nil
 	case err != nil:
 		return err

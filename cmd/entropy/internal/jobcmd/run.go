@@ -168,6 +168,7 @@ func AddConsole(a *cli.App, spec *entropy.JobSpec, tty bool) error {
 		return nil
 	}
 	spec.Console = &entropy.Console{TTY: tty}
+	spec.Require = submit.Overlay(spec.Require, map[string]string{"console": "yes"}) // a control plane of 0.6.0 refuses the job without it
 	if !tty {
 		return nil
 	}
