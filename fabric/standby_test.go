@@ -145,7 +145,7 @@ func TestFenceCarriesNoCredential(t *testing.T) {
 	head, body, _ := strings.Cut(await.Value(t, "the call", calls), "\r\n\r\n")
 	for line := range strings.SplitSeq(head, "\r\n") {
 		switch name, _, _ := strings.Cut(line, ":"); name {
-		case "POST /v1/fence HTTP/1.1", "Host", "Content-Length", "Content-Type", "User-Agent":
+		case "POST /v1/fence HTTP/1.1", "Host", "Content-Length", "Content-Type", "User-Agent", "Entropy-Api-Level":
 		default:
 			t.Errorf("the stranger got %q", line)
 		}

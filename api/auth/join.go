@@ -19,8 +19,8 @@ type JoinRequest struct {
 	// Keyring is the version of the cluster's keyring that the worker holds on disk
 	// and uses; 0 when it has none.
 	Keyring uint64 `json:"keyring,omitempty"`
-	// Authority is the CA version (Registered.Authority) that prompted this call, or 0. If it is set, the response may
-	// contain a different CA from the one that the worker knows.
+	// Authority is the CA version (Registered.Authority) that prompted this call, or 0. Without it, a control plane of
+	// release 0.6.0 answers with the CA under which the worker first joined.
 	Authority uint64 `json:"authority,omitempty"`
 	// CSR requests the worker's client certificate; see [CertificateRequest]. It is "" if the control plane does not
 	// require one.
@@ -37,8 +37,7 @@ type Joined struct {
 	// a rotation VERSION.KEY[,KEY]. Other keys are derived from it. It is sent over
 	// TLS, on loopback, or under --insecure only.
 	ClusterKey string `json:"cluster_key"`
-	// Authority is the version of the CA in this response; see Registered.Authority. It is 0 if an enrolled worker did
-	// not set JoinRequest.Authority. The CA field then holds the CA that was current when the worker first joined.
+	// Authority is the version of the CA in this response; see Registered.Authority.
 	Authority uint64 `json:"authority,omitempty"`
 	// Certificate is the PEM certificate issued for the request's CSR.
 	Certificate string `json:"certificate,omitempty"`

@@ -43,9 +43,9 @@ type Joining struct {
 	Worker   entropy.WorkerID
 	KeyHash  string
 	Hostname string // reported by the worker; for display only
-	// Keyring and Authority are the versions of the cluster's keys and CA that the worker reports; see [auth.JoinRequest].
-	Keyring, Authority uint64
-	CSR                string // optional certificate signing request
+	// Keyring is the version of the cluster's keys that the worker reports; see [auth.JoinRequest].
+	Keyring uint64
+	CSR     string // optional certificate signing request
 }
 
 // MaxHostname limits the length of the host name that a worker reports, in bytes.
@@ -154,7 +154,7 @@ func (s *Server) join(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	who.Keyring, who.Authority, who.CSR = body.Keyring, body.Authority, body.CSR
+	who.Keyring, who.CSR = body.Keyring, body.CSR
 	return w.result(tokens.Join(r.Context(), who))
 }
 

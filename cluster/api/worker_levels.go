@@ -29,8 +29,8 @@ func readFromAnyLevel(w *response, r *http.Request, limit int64, v any) error {
 	return nil
 }
 
-// This stops compiling when workers of release 0.6.0 get no more jobs. Then delete withFlags, and StartItem.FilesFollow
-// and Hello's test for that release in the supervisor.
+// This stops compiling when workers of release 0.6.0 get no more jobs. Then delete withFlags, the label that entropy run
+// requires, and in the supervisor StartItem.FilesFollow and the test for that release.
 const _ = uint(1 - core.OldestLevel)
 
 // withFlags adds the feature flags that a worker of release 0.6.0 reads. It takes a missing one for an old control plane:

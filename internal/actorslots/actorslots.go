@@ -1,6 +1,6 @@
 // Package actorslots reads a worker's actor slots: the slots besides its ordinary ones, which only named actors use.
 //
-// A worker announces them in a label, which an earlier control plane accepts and ignores.
+// A worker announces them in a label.
 package actorslots
 
 import (

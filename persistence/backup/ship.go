@@ -38,8 +38,6 @@ type record struct {
 type Commit struct {
 	Position string    `json:"position"` // the copied journal reaches at least this position
 	At       time.Time `json:"at"`       // by the clock of the control plane
-	// FilesAt equals At. It exists because earlier releases sent files later than the journal that references them.
-	FilesAt time.Time `json:"files_at,omitzero"`
 	// Note is the argument of [Ship.Round]. It is not stored.
 	Note string `json:"note,omitempty"`
 }
@@ -152,7 +150,7 @@ func (s *Ship) Close() (err error) {
 // ledger, the journal, and then the files that the journal may reference.
 func (s *Ship) Round(ctx context.Context, note string) error {
 	now := s.Now().UTC()
-	commit := Commit{Position: s.Position(), At: now, FilesAt: now, Note: note}
+	commit := Commit{Position: s.Position(), At: now, Note: note}
 	gone, err := s.removed() // list deletions before reading the journal, so that the journal sent no longer references those files
 	if err != nil {
 		return err

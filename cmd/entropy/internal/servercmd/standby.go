@@ -138,10 +138,5 @@ func replicate(ctx context.Context, a *cli.App, client *entropy.Client, conf fab
 
 // lagOf formats a standby's position and lag. Clock skew between the two hosts affects the result.
 func lagOf(c backup.Commit, now time.Time) string {
-	age := func(t time.Time) string { return max(0, now.Sub(t)).Round(100 * time.Millisecond).String() }
-	text := "at " + c.Position + ", " + age(c.At) + " behind"
-	if !c.FilesAt.IsZero() && c.FilesAt.Before(c.At) {
-		text += ", files " + age(c.FilesAt) + " behind"
-	}
-	return text
+	return "at " + c.Position + ", " + max(0, now.Sub(c.At)).Round(100*time.Millisecond).String() + " behind"
 }
