@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"log/slog"
 
 	"github.com/entropy-fabric/entropy"
@@ -59,7 +60,8 @@ func (a *accounts) admit(job *jobs.Assignment, worker entropy.WorkerID) error {
 		}
 	}
 	if job.Account == nil {
-		return entropy.Errorf(entropy.CodeUnavailable, "%s%sthe control plane allotted none: %s", worker, reasons.AccountRefused, job.AccountError)
+		return entropy.Errorf(entropy.CodeUnavailable, "%s%sthe control plane allotted none: %s", worker, reasons.AccountRefused,
+			cmp.Or(job.AccountError, "it gave no reason"))
 	}
 	if err := a.homes.Admit(*job.Account); err != nil {
 		return entropy.Errorf(entropy.CodeUnavailable, "%s%s%v", worker, reasons.AccountRefused, err)
