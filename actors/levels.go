@@ -21,7 +21,8 @@ func tooOldAlarm(workers []entropy.WorkerInfo) []service.Alarm {
 	if len(old) == 0 {
 		return nil
 	}
-	a := alarms.New(alarms.WorkersTooOld, "", "some workers get no new jobs, because they or their supervisors are over one release behind: %s", human.Some(old, 10))
+	a := alarms.New(alarms.WorkersTooOld, "",
+		"some workers get no new jobs, because they or their supervisors are over one release behind: %s", human.Some(old, 10))
 	a.Hint = alarms.UpgradeWorker
 	return []service.Alarm{a}
 }

@@ -154,7 +154,7 @@ func TestAnyFilesArriveThroughAnyCuts(t *testing.T) {
 			for range random.IntN(2 * maxNamed) {
 				files = append(files, p.add(artifacts, size())...)
 			}
-			for i := 0; i < 5; i++ {
+			for range 5 {
 				files = append(files, p.add(changes, size(), size(), 1, size())...)
 			}
 			if seed%2 == 1 {
