@@ -311,18 +311,10 @@ func TestCheckpointRetention(t *testing.T) {
 		if err := l.parts.PutCheckpoint(w.ctx, "unknown", partOf([]byte("x")), bytes.NewReader([]byte("x"))); err != nil {
 			t.Fatal(err)
 		}
-		sweep := func(before time.Time, want int) {
-			t.Helper()
-			if n, err := l.sys.SweepCheckpoints(t.Context(), before); err != nil || n != want {
-				t.Errorf("swept %d, %v; want %d", n, err, want)
-			}
+		if n, err := l.sys.SweepCheckpoints(t.Context()); err != nil || n != 1 {
+			t.Errorf("swept %d, %v; want 1", n, err)
 		}
-		sweep(time.Now().Add(-time.Hour), 1)
 		if l.parts.count("unknown") != 0 || l.parts.count(bad.JobID) != 2 || l.parts.count(live.JobID) != 4 {
-			t.Errorf("%d parts of a failed job, %d of a live one", l.parts.count(bad.JobID), l.parts.count(live.JobID))
-		}
-		sweep(time.Now().Add(time.Hour), 1)
-		if l.parts.count(bad.JobID) != 0 || l.parts.count(live.JobID) != 4 {
 			t.Errorf("%d parts of a failed job, %d of a live one", l.parts.count(bad.JobID), l.parts.count(live.JobID))
 		}
 	})
@@ -338,7 +330,7 @@ func TestCheckpointSweepBesideCommit(t *testing.T) {
 		go func() {
 			defer close(done)
 			for range 50 {
-				_, _ = l.sys.SweepCheckpoints(context.Background(), time.Now())
+				_, _ = l.sys.SweepCheckpoints(context.Background())
 				_ = l.sys.OfferCheckpoint(w.ctx, jobs.CheckpointOffer{JobID: id, AssignmentID: h.AssignmentID, Refused: "no"})
 			}
 		}()

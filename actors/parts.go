@@ -70,7 +70,7 @@ func (s *System) newParts() (p parts) {
 			return s.turns.Receipt(ctx, m)
 		}})
 	p.content = content.New(content.Config{Store: cfg.Store, Trees: trees, Jobs: s.jobs, Disk: p.disk, Bell: s.bell,
-		Expired: cfg.Expired, Pinned: s.pinned, Uploaded: s.noteOutput, Logger: cfg.Logger})
+		Expired: cfg.Expired, Uploaded: s.noteOutput, Logger: cfg.Logger})
 	p.gate = &admission.Gate{Jobs: s.jobs, Records: s, Content: p.content, Disk: p.disk, Queued: new(admission.Queued),
 		Policy: s.policy.Load, LeaseTTL: cfg.LeaseTTL, User: cfg.User, CheckSecrets: cfg.CheckSecrets, CheckNotify: cfg.CheckNotify}
 	p.schedules = schedules.New(schedules.Config{Jobs: s.jobs, Actions: p.actions, Operations: s.ops, Clock: s.clock,
@@ -79,7 +79,7 @@ func (s *System) newParts() (p parts) {
 		Now: s.clock.Now, Logger: cfg.Logger})
 	p.kindService = p.kinds.Service
 	p.checkpoints = checkpoints.New(checkpoints.Config{Store: cfg.Checkpoints, Jobs: s.jobs, Operations: s.ops,
-		Disk: p.disk, Removal: &s.removal, Saved: s.releaseEvacuees, Offered: s.noteUpload, Policy: s.policy.Load, Logger: cfg.Logger})
+		Disk: p.disk, Saved: s.releaseEvacuees, Offered: s.noteUpload, Logger: cfg.Logger})
 	p.ends = &mail.EndIndex{Jobs: cfg.Journal.Jobs, Job: cfg.Journal.Job, History: actorrows.Of(cfg.Journal),
 		Events: s.treeJournal.JobEvents, Bell: s.bell, Open: s.trees.isOpen}
 	p.turns = turns.New(turns.Config{Jobs: s.jobs, Kinds: p.kinds, Operations: s.ops, Bell: s.bell, Disk: p.disk, Events: s.treeJournal.JobEvents,
@@ -89,7 +89,7 @@ func (s *System) newParts() (p parts) {
 	p.mailService = mail.New(mail.Config{Turns: p.turns, Ends: p.ends, TakenOver: s.cfg.TakenOver, Jobs: s.jobs, Operations: s.ops, Bell: s.bell,
 		Events: s.treeJournal.JobEvents, Disk: p.disk, Room: s.messageRoom, Unfinished: s.trees.unfinished})
 	p.accounts = &accounts.Registry{Journal: cfg.Journal, Policy: s.policy.Load, Now: cfg.Now, FindJob: s.jobs.Find, UsersAdded: cfg.UsersAdded}
-	p.resultService = results.New(s.jobs, cfg.Store, results.Cluster{Records: s, User: cfg.User, Worker: s.registry.Info, Pinned: s.pinned, Now: cfg.Now})
+	p.resultService = results.New(s.jobs, cfg.Store, results.Cluster{Records: s, User: cfg.User, Worker: s.registry.Info, Now: cfg.Now})
 	p.actionService, p.scheduleService = p.actions.Service, p.schedules.Service
 	p.diskService, p.contentService, p.checkpointService = p.disk.Service, p.content.Service, p.checkpoints.Service
 	return p

@@ -27,9 +27,6 @@ func (s *System) loadPolicy(ctx context.Context) error {
 	return nil
 }
 
-// pinned reports whether the retention policy pins a job.
-func (s *System) pinned(j *entropy.Job) bool { return s.policy.Load().Retention.Pins(j) }
-
 // Policy implements entropy.Service.
 func (s *System) Policy(context.Context) (entropy.Policy, error) { return *s.policy.Load(), nil }
 

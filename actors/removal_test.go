@@ -58,31 +58,6 @@ func TestDependentAndRemovalExcludeEachOther(t *testing.T) {
 	})
 }
 
-// proves P-4 (retention): the checkpoint of a failed job is not swept while the job or its array is pinned.
-func TestPinKeepsCheckpoint(t *testing.T) {
-	inLab(t, func(l *lab) {
-		spec := saving()
-		spec.Command, spec.Retry.MaxAttempts = []string{"true"}, 1
-		if _, err := l.sys.Submit(l.t.Context(), []entropy.Submission{{ID: "job", Spec: spec}, {ID: "array", Spec: spec, Array: &entropy.ArraySpec{}}}); err != nil {
-			t.Fatal(err)
-		}
-		w := l.worker("w1")
-		for range 2 {
-			h := w.run()
-			w.held = nil
-			w.save(h, 1, "state")
-			w.complete(h, jobs.OutcomeFailed)
-		}
-		for _, pinned := range [][]entropy.JobID{{"job", "array"}, {"array"}, nil} {
-			l.setPolicy(func(p *entropy.Policy) { p.Retention.Pinned = pinned })
-			_, err := l.sys.SweepCheckpoints(l.t.Context(), time.Now().Add(time.Hour))
-			if job, member := l.parts.count("job"), l.parts.count("array.0"); err != nil || (job > 0) != (len(pinned) > 1) || (member > 0) != (len(pinned) > 0) {
-				t.Errorf("with %v pinned, the job has %d parts and the member %d: %v", pinned, job, member, err)
-			}
-		}
-	})
-}
-
 // proves P-4 (retention): if an earlier release pruned some of an array's members, the array's outcome is unknown, so
 // it cannot be a new dependency. A dependent job that has already run can still be retried.
 func TestDependencyOnPartlyPrunedArray(t *testing.T) {
@@ -151,28 +126,4 @@ func (m *memory) Members(ctx context.Context, array entropy.JobID) (jobs.ArrayTa
 		t.States[entropy.Succeeded] -= n
 	}
 	return t, err
-}
-
-// proves P-4 (retention): no pin is recorded between the sweep's check of the pins and its removal.
-func TestSweepTakesRemovalLock(t *testing.T) {
-	inLab(t, func(l *lab) {
-		spec := saving()
-		spec.Retry.MaxAttempts = 1
-		l.submit(spec)
-		w := l.worker("w1")
-		h := w.run()
-		w.held = nil
-		w.save(h, 1, "state")
-		w.complete(h, jobs.OutcomeFailed)
-		lock, excluded := l.sys.RemovalLock().(*sync.RWMutex), false
-		synctest.Wait()
-		l.parts.onPrune = func() {
-			if excluded = !lock.TryRLock(); !excluded {
-				lock.RUnlock()
-			}
-		}
-		if n, err := l.sys.SweepCheckpoints(l.t.Context(), time.Now().Add(time.Hour)); n != 1 || err != nil || !excluded {
-			t.Errorf("swept %d jobs, %v; pins were excluded: %v", n, err, excluded)
-		}
-	})
 }

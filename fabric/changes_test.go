@@ -16,7 +16,6 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
-	"github.com/entropy-fabric/entropy/persistence/sqlite3"
 	"github.com/entropy-fabric/entropy/project"
 )
 
@@ -65,8 +64,8 @@ func (m *model) deliverChangesOf(a jobs.Assignment, outcome jobs.Outcome, reason
 	complete()
 }
 
-// A job's changes survive a prune, and a backup restores them. Once deleted or expired, they leave the disk without an alarm.
-func TestChangesAreKeptUntilTheyExpire(t *testing.T) {
+// A job's changes survive a prune, and a backup restores them. Once deleted or pruned, they leave the disk without an alarm.
+func TestChangesAreKeptUntilARuleRemovesThem(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	m, ctx := newModel(t, 1, t.TempDir(), t.TempDir()), t.Context()
 	blob := func(id string) string { return "store/blob/*/*" + sumOf("result of " + id)[8:] }
@@ -79,7 +78,8 @@ func TestChangesAreKeptUntilTheyExpire(t *testing.T) {
 		}
 	}
 	expire := func(after time.Duration) {
-		m.must(fabric.SweepProjectsAt(ctx, m.control, time.Now().Add(after)))
+		m.ageStore()
+		m.pruneAfter(after)
 		m.must(fabric.EmptyTrashAt(ctx, m.control, time.Now().Add(after)))
 	}
 	m.deliverChanges("kept", jobs.OutcomeSucceeded, "")
@@ -87,68 +87,65 @@ func TestChangesAreKeptUntilTheyExpire(t *testing.T) {
 	m.wantMissing(false)
 	m.wantMissing(false, m.lose(blob("kept"))...)
 	m.wantMissing(true)
+	expire(1000 * oneDay)
+	want("kept", true)
 	m.putRule(service.RetentionRule{Files: entropy.Duration(90 * oneDay)})
 	m.settle(0)
 	_, err := fabric.PruneAt(ctx, m.control, time.Now().Add(2*oneDay), false)
 	m.must(err)
 	_, err = m.control.Service().(service.DiskService).DeleteFiles(ctx, "deleted")
 	m.must(err)
-	expire(29 * oneDay)
+	expire(89 * oneDay)
 	want("kept", true)
 	want("deleted", false)
 	m.wantMissing(false)
 
-	// Changes stay until their expiry can be recorded, or they would count forever.
-	_, err = fabric.DiskOf(m.control).DiskUsage(ctx, "")
-	m.must(err)
-	db, err := new(sqlite3.SQLiteDriver).Open(filepath.Join(m.dir, fabric.JournalFile))
-	m.must(err)
-	defer db.Close()
-	exec := func(sql string) {
-		_, err := db.(*sqlite3.SQLiteConn).ExecContext(ctx, sql, nil)
-		m.must(err)
-	}
-	exec("CREATE TRIGGER refuse BEFORE INSERT ON storage_change BEGIN SELECT raise(FAIL, 'refused'); END")
-	if fabric.SweepProjectsAt(ctx, m.control, time.Now().Add(31*oneDay)) == nil {
-		t.Error("the failure was not reported")
-	}
-	m.must(fabric.EmptyTrashAt(ctx, m.control, time.Now().Add(31*oneDay)))
+	m.changeRetention(func(r *service.Retention) { r.Pinned = []entropy.JobID{"kept"} })
+	expire(91 * oneDay)
 	want("kept", true)
-	exec("DROP TRIGGER refuse")
-	expire(31 * oneDay)
+	m.changeRetention(func(r *service.Retention) { r.Pinned = nil })
+	expire(91 * oneDay)
 	want("kept", false)
-}
-
-func TestChangesOfAPinnedJobDoNotExpire(t *testing.T) {
-	t.Setenv("XDG_CACHE_HOME", t.TempDir())
-	m, ctx := newModel(t, 1, t.TempDir(), t.TempDir()), t.Context()
-	m.deliverChanges("best", jobs.OutcomeSucceeded, "")
-	for _, pinned := range [][]entropy.JobID{{"best"}, nil} {
-		m.changeRetention(func(r *service.Retention) { r.Pinned = pinned })
-		m.must(fabric.SweepProjectsAt(ctx, m.control, time.Now().Add(31*oneDay)))
-		m.must(fabric.EmptyTrashAt(ctx, m.control, time.Now().Add(31*oneDay)))
-		paths, _, err := project.Fetch(ctx, m.control.Service(), "best", t.TempDir())
-		if slices.Equal(paths, []string{"result"}) != (pinned != nil) {
-			t.Fatalf("with the pins %q: fetched %q, %v", pinned, paths, err)
-		}
+	if usage, err := fabric.DiskOf(m.control).DiskUsage(ctx, ""); err != nil || usage.Changes != 0 {
+		t.Errorf("%d bytes of changes still count: %v", usage.Changes, err)
 	}
 }
 
-func TestChangesOfDroppedAttemptsExpire(t *testing.T) {
-	t.Setenv("XDG_CACHE_HOME", t.TempDir())
-	m, ctx := newModel(t, 1, t.TempDir(), t.TempDir()), t.Context()
-	m.deliverChanges("long", jobs.OutcomeStopped, entropy.ReasonEvacuate)
-	for range jobs.MaxAttemptsKept {
-		c := jobs.Completion{JobID: "long", AssignmentID: m.startAttempt("long").AssignmentID, Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonEvacuate}
+// ageStore makes all content older than the day for which a prune spares what was just uploaded.
+func (m *model) ageStore() {
+	blobs, _ := filepath.Glob(filepath.Join(m.dir, "store/blob/*/*"))
+	for _, name := range blobs {
+		m.must(os.Chtimes(name, time.Time{}, time.Now().Add(-2*oneDay)))
+	}
+}
+
+// proves P-4 (retention): a failed job's checkpoints stay until a rule for files removes them, and a pin keeps them.
+// The status names the mildest rule that frees something, and how much.
+func TestCheckpointsAreKeptUntilARuleRemovesThem(t *testing.T) {
+	t.Parallel()
+	m, ctx := newModel(t, 1, t.TempDir(), ""), t.Context()
+	for _, id := range []entropy.JobID{"failed", "pinned"} {
+		a := m.startJob(id, entropy.JobSpec{Checkpoint: &entropy.CheckpointPolicy{}, Retry: entropy.RetryPolicy{MaxAttempts: 1}})
+		m.saveCheckpoint(a, 1, "state")
+		c := jobs.Completion{JobID: id, AssignmentID: a.AssignmentID, Outcome: jobs.OutcomeFailed}
 		_, err := m.worker.Complete(ctx, jobs.CompleteRequest{Incarnation: m.incarnation, Items: []jobs.Completion{c}})
 		m.must(err)
 	}
-	for _, age := range []time.Duration{29 * oneDay, 31 * oneDay} {
-		m.must(fabric.SweepProjectsAt(ctx, m.control, time.Now().Add(age)))
-		m.must(fabric.EmptyTrashAt(ctx, m.control, time.Now().Add(age)))
-		if stored := fabric.StoreOf(m.control).Has(sumOf("result of long")); stored != (age < 30*oneDay) {
-			t.Errorf("after %v: stored is %t", age, stored)
-		}
+	m.changeRetention(func(r *service.Retention) { r.Pinned = []entropy.JobID{"pinned"} })
+	m.putRule(service.RetentionRule{Projects: entropy.Duration(oneDay)})
+	savings, err := fabric.MeasureSavingsAt(ctx, m.control, time.Now().Add(10*oneDay))
+	if err != nil || len(savings) != 1 || savings[0].Command != "entropy retention set --files 7d" {
+		t.Fatalf("the savings are %v: %v", savings, err)
+	}
+	if r := m.pruneAfter(1000 * oneDay); r.Bytes != 0 {
+		t.Errorf("without a rule for files, a prune freed %+v", r)
+	}
+	m.putRule(service.RetentionRule{Files: entropy.Duration(7 * oneDay)})
+	if r := m.pruneAfter(10 * oneDay); r.Checkpoints != 1 || r.Bytes != savings[0].Bytes {
+		t.Errorf("the status promised %d bytes, but the prune freed %+v", savings[0].Bytes, r)
+	}
+	if left, err := fabric.StoreOf(m.control).CheckpointJobs(); !slices.Equal(left, []entropy.JobID{"pinned"}) {
+		t.Errorf("the jobs with checkpoints are %q: %v", left, err)
 	}
 }
 
@@ -186,12 +183,13 @@ func TestARuleReleasesTheProjectsOfOldHereJobs(t *testing.T) {
 		}
 		m.wantMissing(false)
 	}
-	m.must(fabric.SweepProjectsAt(ctx, m.control, later))
 	prune(0)
 	before, err := fabric.DiskOf(m.control).DiskUsage(ctx, "")
 	m.must(err)
-	if status, err := lab.Status(ctx); err != nil || status.Releasable != int64(len(code("old"))) {
-		t.Errorf("the status offers %d bytes: %v", status.Releasable, err)
+	savings, err := fabric.MeasureSavingsAt(ctx, m.control, later)
+	if err != nil || len(savings) != 1 || savings[0].Command != "entropy retention set --files 30d --projects 30d" ||
+		savings[0].Bytes/10_000 != int64(len(code("old")))/10_000 { // the changes add a few bytes
+		t.Errorf("the savings are %v: %v", savings, err)
 	}
 	m.putRule(service.RetentionRule{Projects: entropy.Duration(30 * oneDay)})
 	dry, err := fabric.PruneAt(ctx, m.control, later, true)

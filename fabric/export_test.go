@@ -100,9 +100,9 @@ const ReserveFile = retention.ReserveFile
 // StoreOf returns the artifact store.
 func StoreOf(c *Control) *artifact.Store { return c.store }
 
-// SweepProjectsAt expires the changes of projects and measures the old projects, as if it were the given time.
-func SweepProjectsAt(ctx context.Context, c *Control, now time.Time) error {
-	return c.retention.SweepProjects(ctx, now)
+// MeasureSavingsAt measures what retention rules would free, as if it were the given time.
+func MeasureSavingsAt(ctx context.Context, c *Control, now time.Time) ([]service.Saving, error) {
+	return c.retention.MeasureSavings(ctx, now)
 }
 
 // EmptyTrashAt removes from the disk the files that users have deleted, as if it were the given time.

@@ -15,8 +15,8 @@ import (
 // lowDiskAlarms returns an alarm for each disk, this plane's and its standby's, that is near its floor or below it.
 func (c *Control) lowDiskAlarms() (all []service.Alarm) {
 	advice := floor.Advice
-	if n := c.retention.Releasable(); n > 0 {
-		advice += "; " + floor.ReleaseAdvice(n)
+	if len(c.retention.Savings()) > 0 {
+		advice += "; entropy status shows what a retention rule would free"
 	}
 	add := func(subject, owner string, s *floor.Space) {
 		if s != nil && s.Low() {

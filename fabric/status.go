@@ -102,7 +102,7 @@ func (c *Control) addStorageStatus(st *entropy.Status) (unwritable bool) {
 				r.Name, r.LagFor.Round(time.Second), cmp.Or(r.Problem, "events arrive faster than it can accept them")))
 		}
 	}
-	st.Releasable = c.retention.Releasable()
+	st.Savings = c.retention.Savings()
 	if st.Disk, st.FileStore, disk = c.retention.Disks(); !unwritable {
 		alarms.Add(st, disk...)
 		alarms.Add(st, c.lowDiskAlarms()...)

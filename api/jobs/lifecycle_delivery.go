@@ -9,17 +9,13 @@ import (
 	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
 
-// changesKept is how long the control plane keeps a job's changes to its project.
-const changesKept = 30 * 24 * time.Hour
-
 // FileDelivery describes the files that a worker sends after an assignment has ended: the artifacts of a canceled job,
 // and a job's changes to its project.
 type FileDelivery struct {
 	AssignmentID core.AssignmentID `json:"assignment_id"`
-	Pending      bool              `json:"pending,omitempty"`   // the files are still in transit
-	Changes      *Tree             `json:"changes,omitempty"`   // the new and changed files of the project; see project.Fetch
-	ExpiresAt    time.Time         `json:"expires_at,omitzero"` // when Changes is deleted
-	Problem      string            `json:"problem,omitempty"`   // why some files were not stored, and where they are; if Pending, why they wait
+	Pending      bool              `json:"pending,omitempty"` // the files are still in transit
+	Changes      *Tree             `json:"changes,omitempty"` // the new and changed files of the project; see project.Fetch
+	Problem      string            `json:"problem,omitempty"` // why some files were not stored, and where they are; if Pending, why they wait
 
 	// Checkpoint means that the pending files include the last checkpoint of a canceled attempt.
 	Checkpoint bool `json:"checkpoint,omitempty"`
@@ -27,6 +23,15 @@ type FileDelivery struct {
 	// Recovered means that the worker found the files after a crash or a power cut. They may be half written, so no job
 	// starts from them.
 	Recovered bool `json:"recovered,omitempty"`
+
+	// ExpiresAt is null, unless a release before 0.7.0 stored the changes. Nothing is deleted at that time any more, but that
+	// release may have deleted them.
+	ExpiresAt *time.Time `json:"expires_at"`
+}
+
+// MayHaveExpired reports whether an earlier release may have deleted the changes. If they are missing, that is no damage.
+func (d *FileDelivery) MayHaveExpired(now time.Time) bool {
+	return d.ExpiresAt != nil && now.After(*d.ExpiresAt)
 }
 
 // Deliveries returns the deliveries of all attempts, oldest first.
@@ -86,18 +91,14 @@ func (c *Complete) deliver(j *Job, t *Attempt, now time.Time) Decision {
 	if t.delivery(c.AssignmentID).Checkpoint && j.keepsFilesOnlyOnSuccess(t) {
 		c.Artifacts, c.Delivery = nil, &FileDelivery{Problem: c.Delivery.Problem}
 	}
-	d := one(JobEvidence, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: c.WorkerID, Answer: answer, Delivery: c.delivered(now), Artifacts: c.Artifacts})
+	d := one(JobEvidence, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: c.WorkerID, Answer: answer, Delivery: c.delivered(), Artifacts: c.Artifacts})
 	d.Verdict = answer
 	return d
 }
 
 // delivered returns the record of the files that have arrived with c.
-func (c *Complete) delivered(now time.Time) *FileDelivery {
-	files := &FileDelivery{AssignmentID: c.AssignmentID, Changes: c.Delivery.Changes, Problem: plain.Cut(c.Delivery.Problem), Recovered: c.Delivery.Recovered}
-	if files.Changes != nil {
-		files.ExpiresAt = now.Add(changesKept)
-	}
-	return files
+func (c *Complete) delivered() *FileDelivery {
+	return &FileDelivery{AssignmentID: c.AssignmentID, Changes: c.Delivery.Changes, Problem: plain.Cut(c.Delivery.Problem), Recovered: c.Delivery.Recovered}
 }
 
 // applyDelivery records that an assignment's files are in transit, or have arrived.

@@ -6,7 +6,7 @@ import "time"
 // pending delivery, and uploads them if that is accepted. They never end an attempt or count as its result, because the
 // worker may be a clone of a machine on which the job still runs.
 func (c *Complete) deliverRecovered(j *Job, t *Attempt, answer Verdict, now time.Time) Decision {
-	files := c.delivered(now)
+	files := c.delivered()
 	switch known := t.delivery(c.AssignmentID); {
 	case t.End == "":
 		return Decision{Verdict: VerdictRetry, Message: "the attempt has not ended"}

@@ -32,7 +32,7 @@ type RetentionRule struct {
 	MaxJobs  int           `json:"max_jobs,omitempty"`  // beyond this many jobs, delete the earliest submitted; 0 means no limit
 	MaxBytes jobs.Amount   `json:"max_bytes,omitempty"` // like MaxJobs, for the total size of files and output
 	Output   core.Duration `json:"output,omitzero"`     // delete a job's output this long after it ends; 0 means together with the job
-	Files    core.Duration `json:"files,omitzero"`      // like Output, for artifacts
+	Files    core.Duration `json:"files,omitzero"`      // like Output, for artifacts, changes and checkpoints
 	Projects core.Duration `json:"projects,omitzero"`   // like Output, for the directory that a --here job shipped
 }
 
@@ -114,6 +114,12 @@ func (r *Retention) validate(bad func(format string, args ...any)) {
 			bad("output, files and projects cannot be kept longer than their jobs (%s)", rule.Jobs)
 		}
 	}
+}
+
+// Saving is the disk space that a retention rule would free at the next prune.
+type Saving struct {
+	Command string `json:"command"` // the command that sets the rule
+	Bytes   int64  `json:"bytes"`
 }
 
 // PruneRequest applies the retention policy now.

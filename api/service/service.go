@@ -304,8 +304,8 @@ type Status struct {
 	Disk *DiskStatus `json:"disk"` // the data directory's file system; nil if unknown
 	// FileStore is the file system of the jobs' files, if that is not the data directory's.
 	FileStore *DiskStatus `json:"file_store,omitempty"`
-	// Releasable is the number of bytes that releasing the projects of --here jobs after 30 days would free. It is measured daily.
-	Releasable int64 `json:"releasable,omitzero"`
+	// Savings lists retention rules that would free disk space. It is measured hourly, and only while space is short.
+	Savings []Saving `json:"savings,omitempty"`
 	// ActorHistory estimates, by kind, the bytes of named actors' history that no retention rule limits. It is measured daily,
 	// and is empty unless their sum is at least 1 GiB and the caller sees all tenants.
 	ActorHistory map[string]int64 `json:"actor_history,omitempty"`

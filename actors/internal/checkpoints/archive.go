@@ -33,7 +33,7 @@ func (s *Service) ArchiveCheckpoint(ctx context.Context, id entropy.JobID, manif
 	}
 	if len(missing) > 0 {
 		return nil, entropy.Errorf(entropy.CodeNotFound, "the files of this checkpoint of job %s are no longer stored", id).
-			WithHint("checkpoints are deleted seven days after a job ends; an older backup may have them")
+			WithHint("a retention rule may have removed them; an older backup may have them")
 	}
 	r, w := io.Pipe()
 	go func() {

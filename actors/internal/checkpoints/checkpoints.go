@@ -10,7 +10,6 @@ import (
 	"io"
 	"log/slog"
 	"sync"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/disk"
@@ -46,9 +45,7 @@ type Config struct {
 	Jobs       *jobdir.Directory
 	Operations *operation.Log
 	Disk       disk.Manager
-	Removal    sync.Locker          // see actors.System.RemovalLock
 	Saved      func(j *entropy.Job) // called when a job's checkpoint has been recorded
-	Policy     func() *entropy.Policy
 	Logger     *slog.Logger
 	// Offered is told whether the disk has room for an attempt's checkpoint.
 	Offered func(ctx context.Context, h entropy.Held, outcome error)
@@ -281,10 +278,9 @@ func (s Manager) Drop(j *entropy.Job) {
 	}
 }
 
-// SweepCheckpoints removes the checkpoints of jobs that succeeded, that are not
-// known any more, or that ended before the given time and are not pinned. It returns how many jobs
-// had any.
-func (s *Service) SweepCheckpoints(ctx context.Context, endedBefore time.Time) (removed int, err error) {
+// SweepCheckpoints removes the checkpoint files that no job can resume from: those of jobs that succeeded, that are not
+// known any more, or that ended without a checkpoint. It returns how many jobs had any.
+func (s *Service) SweepCheckpoints(ctx context.Context) (removed int, err error) {
 	if s.cfg.Store == nil {
 		return 0, nil
 	}
@@ -293,7 +289,7 @@ func (s *Service) SweepCheckpoints(ctx context.Context, endedBefore time.Time) (
 		return 0, err
 	}
 	for _, id := range ids {
-		ok, err := s.sweepCheckpoints(ctx, id, endedBefore)
+		ok, err := s.sweepCheckpoints(ctx, id)
 		if err != nil {
 			return removed, err
 		}
@@ -304,9 +300,7 @@ func (s *Service) SweepCheckpoints(ctx context.Context, endedBefore time.Time) (
 	return removed, nil
 }
 
-func (s *Service) sweepCheckpoints(ctx context.Context, id entropy.JobID, endedBefore time.Time) (bool, error) {
-	s.cfg.Removal.Lock() // keep the job from being pinned between the check below and the removal
-	defer s.cfg.Removal.Unlock()
+func (s *Service) sweepCheckpoints(ctx context.Context, id entropy.JobID) (bool, error) {
 	lock := s.saving.of(id)
 	lock.Lock()
 	defer lock.Unlock()
@@ -315,8 +309,7 @@ func (s *Service) sweepCheckpoints(ctx context.Context, id entropy.JobID, endedB
 	case entropy.ErrorCode(err) == entropy.CodeNotFound:
 	case err != nil:
 		return false, err
-	case !j.State.Terminal(),
-		(len(j.Checkpoints) > 0 || shipped.CheckpointSender(j) != "") && (j.FinishedAt.After(endedBefore) || s.cfg.Policy().Retention.Pins(j)):
+	case !j.State.Terminal(), len(j.Checkpoints) > 0, shipped.CheckpointSender(j) != "":
 		return false, nil
 	}
 	return true, s.cfg.Store.PruneCheckpoints(id, nil)
@@ -342,7 +335,7 @@ func (s Manager) StoreInherited(g *jobs.Group) error {
 		}
 		err := s.cfg.Store.LinkCheckpoints(j.Spec.RetryOf, j.ID, manifests)
 		if entropy.ErrorCode(err) == entropy.CodeNotFound {
-			return CannotResume(j.Spec.RetryOf, "no longer has its checkpoints, which are deleted seven days after a job ends")
+			return CannotResume(j.Spec.RetryOf, "no longer has its checkpoints, which were pruned or deleted")
 		}
 		if err != nil {
 			return err

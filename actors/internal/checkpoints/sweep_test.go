@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
@@ -38,8 +36,8 @@ func (s *jobStore) PruneCheckpoints(id entropy.JobID, _ []jobs.CheckpointPart) e
 
 func TestSweepKeepsTheCheckpointsOfAnUnreadableJob(t *testing.T) {
 	store := &jobStore{jobs: []entropy.JobID{"pruned", "unreadable"}}
-	s := New(Config{Store: store, Jobs: &jobdir.Directory{Journal: forgetful{}}, Removal: new(sync.Mutex)})
-	if n, err := s.SweepCheckpoints(t.Context(), time.Time{}); n != 1 || err == nil || !slices.Equal(store.jobs, []entropy.JobID{"unreadable"}) {
+	s := New(Config{Store: store, Jobs: &jobdir.Directory{Journal: forgetful{}}})
+	if n, err := s.SweepCheckpoints(t.Context()); n != 1 || err == nil || !slices.Equal(store.jobs, []entropy.JobID{"unreadable"}) {
 		t.Errorf("removed those of %d jobs, and kept those of %q: %v", n, store.jobs, err)
 	}
 }

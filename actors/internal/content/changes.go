@@ -3,7 +3,6 @@ package content
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/core"
@@ -31,11 +30,11 @@ func (s *Service) selectChanges(ctx context.Context, j *entropy.Job, hashes []st
 		}
 	}
 	for _, d := range j.Deliveries() {
-		if d.Changes != nil && j.Spec.Project != nil && (time.Now().Before(d.ExpiresAt) || s.cfg.Pinned != nil && s.cfg.Pinned(j)) {
+		if d.Changes != nil && j.Spec.Project != nil {
 			known = append(append(known, j.Spec.Project.SHA256), s.cfg.Trees.InputHashes(&entropy.JobSpec{Project: d.Changes})...)
 		}
 	}
-	gone := entropy.Errorf(entropy.CodeNotFound, "the changes of job %s have expired, were pruned, or lack this content", j.ID)
+	gone := entropy.Errorf(entropy.CodeNotFound, "the changes of job %s were pruned, or lack this content", j.ID)
 	for _, hash := range hashes {
 		if !slices.Contains(known, hash) {
 			return nil, gone

@@ -51,7 +51,6 @@ type Config struct {
 	Disk    disk.Manager
 	Bell    *bell.Bell
 	Expired func(j *entropy.Job) (output, files bool) // reports whether retention has pruned a job's output and artifacts; may be nil
-	Pinned  func(j *entropy.Job) bool                 // reports whether a job's changes are exempt from expiry; may be nil
 	Logger  *slog.Logger
 	// Uploaded is told the outcome of each upload for an attempt. h.Spooled is set if its program must have exited.
 	Uploaded func(ctx context.Context, h entropy.Held, p Piece, outcome error)

@@ -21,7 +21,7 @@ func TestInheritedChangesCountOnce(t *testing.T) {
 		InputHashes: func(spec *entropy.JobSpec) []string { return []string{spec.Project.SHA256, "inherited"} }}}
 	m := update{s: s, rows: newRows("ann", nil), lists: map[string][]string{}}
 	for _, tree := range []string{"a", "b"} {
-		files := []jobs.FileDelivery{{Changes: &entropy.Tree{SHA256: tree}, ExpiresAt: time.Now().AddDate(0, 0, 1)}}
+		files := []jobs.FileDelivery{{Changes: &entropy.Tree{SHA256: tree}}}
 		m.replace(tree, m.jobFootprint(&entropy.Job{Spec: entropy.JobSpec{Here: new(entropy.Here)}, Attempts: []entropy.Attempt{{Deliveries: files}}}))
 	}
 	if m.total.Changes != 102 {

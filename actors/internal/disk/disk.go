@@ -87,6 +87,11 @@ func (s *Service) SizeOf(j *entropy.Job) (n int64) {
 	for _, f := range j.AllArtifacts() {
 		n += f.Size
 	}
+	for _, d := range j.Deliveries() {
+		if d.Changes != nil {
+			n += d.Changes.Size
+		}
+	}
 	return n + s.outputSize(j)
 }
 

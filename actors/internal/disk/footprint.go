@@ -147,7 +147,7 @@ func (u *update) filesOf(j *entropy.Job) (f files) {
 	}
 	for _, d := range j.Deliveries() {
 		switch {
-		case d.Changes == nil || !u.s.cfg.Now().Before(d.ExpiresAt) && !u.s.cfg.Policy().Retention.Pins(j) || u.s.storedSize(d.Changes.SHA256, 1) == 0:
+		case d.Changes == nil || u.s.storedSize(d.Changes.SHA256, 1) == 0:
 		case j.Spec.Here == nil:
 			f.Changes += d.Changes.Size
 		default:

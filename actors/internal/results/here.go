@@ -187,12 +187,11 @@ func (d *directory) noteDeleted(job string) {
 	}
 }
 
-// expired reports whether the changes that a job saved last have expired.
+// expired reports whether retention has removed the changes that a job saved last.
 func (d *directory) expired(j *entropy.Job) bool {
 	saved, _ := shipped.LastSaved(j)
 	return saved != nil && slices.ContainsFunc(saved.Deliveries, func(f jobs.FileDelivery) bool {
-		return f.Changes != nil && d.cluster.Now().After(f.ExpiresAt) &&
-			(!d.cluster.Pinned(j) || len(d.store.Missing([]string{f.Changes.SHA256})) > 0) // the pin may have come too late
+		return f.Changes != nil && len(d.store.Missing([]string{f.Changes.SHA256})) > 0
 	})
 }
 
@@ -213,6 +212,6 @@ func checkComplete(up *entropy.Job) error {
 }
 
 func changesGone(job string) error {
-	return entropy.Errorf(entropy.CodeInvalid, "it needs the files of job %s, which have expired or were deleted; "+
+	return entropy.Errorf(entropy.CodeInvalid, "it needs the files of job %s, which were pruned or deleted; "+
 		"submit both jobs again, or only this one without --after if you have fetched the files", job)
 }

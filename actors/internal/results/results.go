@@ -29,7 +29,6 @@ type Cluster struct {
 	Records rights.Records
 	User    func(principal string) (core.Principal, bool) // may be nil
 	Worker  func(entropy.WorkerID) (entropy.WorkerInfo, bool)
-	Pinned  func(*entropy.Job) bool // reports whether a job's changes are exempt from expiry
 	Now     func() time.Time
 }
 

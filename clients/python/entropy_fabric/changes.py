@@ -30,7 +30,6 @@ log = logging.getLogger("entropy_fabric")
 # A version identifies what is at a path: a hash for a file or a link, or one of these.
 _ABSENT, _DIRECTORY, _UNTOUCHABLE = "", "directory", "other"
 _POOL_FILES = ("entropy-result.pickle", "entropy-raised")  # the artifacts in which a pool's call returns its value
-_MIN_RECOVERY = 7 * 86400  # seconds that the control plane must still keep a result that is replaced without a local copy
 _NOT_ON_WINDOWS = re.compile(r'[<>:"\\|?*\0-\x1f]|[. ]$|^(CON|PRN|AUX|NUL|COM[1-9]|LPT[1-9]) *(\.|$)', re.IGNORECASE)
 _FOLDER = re.compile(r"(job|slurm)-[^/]*\.files/")
 
@@ -406,9 +405,8 @@ class _Listing:
             with contextlib.suppress(EntropyError):  # the caller then keeps a local copy
                 job = self.client.job(result.source, by_id=True)
                 for d in (d for attempt in _current(job) for d in _deliveries(attempt) if d.get("changes")):
-                    if _milliseconds(d["expires_at"]) / 1000 > time.time() + _MIN_RECOVERY:
-                        command = f"entropy fetch {job.number or job.id} -O DIR (until {d['expires_at'][:10]})"
-                        commands.update({(e.path, e.version): command for e in _parse(self.text(job, d["changes"]["tree"]))[0]})
+                    command = f"entropy fetch {job.number or job.id} -O DIR"
+                    commands.update({(e.path, e.version): command for e in _parse(self.text(job, d["changes"]["tree"]))[0]})
         return self.commands[result.source].get((name, result.version), "")
 
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/persistence/artifact"
@@ -52,7 +53,7 @@ type Keeper struct {
 	reserve  reserve
 	pruneNow chan struct{} // signaled to request a prune
 
-	releasable   atomic.Int64                           // see SweepProjects
+	savings      atomic.Pointer[[]service.Saving]       // see watchSavings
 	actorHistory atomic.Pointer[map[string]kindHistory] // see MeasureActorHistory
 
 	mu      sync.Mutex
@@ -83,7 +84,7 @@ func (k *Keeper) Connect(system *actors.System, ledger Ledger, sinks func() []ou
 // Run does the periodic work until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
 	var all sync.WaitGroup
-	for _, run := range []func(context.Context){k.runPrune, k.runTrash, k.watchClock, k.reserve.run, k.watchDisks} {
+	for _, run := range []func(context.Context){k.runPrune, k.runTrash, k.watchClock, k.reserve.run, k.watchDisks, k.watchSavings} {
 		all.Go(func() { run(ctx) })
 	}
 	repeat(ctx, 24*time.Hour, func() { k.sweep(ctx) })

@@ -62,7 +62,6 @@ type lossSearch struct {
 	journal  *journal.Reader
 	absent   *artifact.Absent
 	now      time.Time
-	keep     service.Retention
 	expiries expiries
 	lost     []string
 }
@@ -71,14 +70,12 @@ func (s *lossSearch) loadPolicies(ctx context.Context, dir string) error {
 	if last, err := note.Read[pruneNote](dir, pruneFile); err == nil && last != nil { // without the prune record, more files count as lost
 		s.expiries = last.Applied
 	}
-	err := s.journal.Documents(ctx, service.KindPolicy, func(d core.Document) error {
+	return s.journal.Documents(ctx, service.KindPolicy, func(d core.Document) error {
 		if p, ok := d.(*entropy.Policy); ok {
-			s.keep = p.Retention
+			s.expiries = append(s.expiries, expiry{p.Retention, s.now}) // a prune in progress has not recorded its policy yet
 		}
 		return nil
 	})
-	s.expiries = append(s.expiries, expiry{s.keep, s.now}) // a prune in progress has not recorded its policy yet
-	return err
 }
 
 func (s *lossSearch) checkpoints(ctx context.Context) error {
@@ -102,7 +99,7 @@ func (s *lossSearch) checkpointsOf(ctx context.Context, id entropy.JobID) (lost 
 			return nil, err
 		case j.Version == version:
 			return lost, nil
-		case j.State == entropy.Succeeded, j.FinishedAt != nil && s.now.Sub(*j.FinishedAt) > checkpointsKept && !s.keep.Pins(j):
+		case j.State == entropy.Succeeded, s.expiries.cover(j, filesAge):
 			return nil, nil
 		}
 		if lost, version = s.absent.OfCheckpoints(j), j.Version; len(lost) == 0 {
@@ -115,11 +112,15 @@ func (s *lossSearch) logsAndBlobs(ctx context.Context) error {
 	if len(s.absent.Logs)+len(s.absent.Blobs) == 0 {
 		return nil
 	}
-	noFiles, deleted := make(map[int64]bool), make(map[string]bool)
+	noFiles, deleted, expired := map[int64]bool{}, map[string]bool{}, map[string]bool{}
 	trees, deletedTrees := treeSet{}, treeSet{}
 	markDeleted := func(sum string) { deleted[sum] = true }
 	err := s.journal.EachJob(ctx, func(no int64, j *entropy.Job) {
-		deletedTrees.addChanges(j, time.Time{}, markDeleted) // keepUsed takes back those that have not expired
+		for _, d := range j.Deliveries() {
+			if d.Changes != nil && d.MayHaveExpired(s.now) {
+				expired[d.Changes.SHA256] = true
+			}
+		}
 		if j.FilesDeletedAt != nil {
 			deletedTrees.addContent(j, markDeleted)
 			return
@@ -140,14 +141,14 @@ func (s *lossSearch) logsAndBlobs(ctx context.Context) error {
 		return err
 	}
 	if len(deleted)+len(deletedTrees) > 0 {
-		noPins := new(service.Retention) // a job may have been pinned after its changes expired
-		if err := errors.Join(deletedTrees.eachBlob(s.absent, markDeleted), keepUsed(ctx, s.journal, s.absent, noPins, s.expiries, s.now, deleted)); err != nil {
+		noPins := new(service.Retention) // a job may have been pinned after its files were pruned
+		if err := errors.Join(deletedTrees.eachBlob(s.absent, markDeleted), keepUsed(ctx, s.journal, s.absent, noPins, s.expiries, deleted)); err != nil {
 			return err
 		}
 	}
 	named := make(map[string]bool)
 	note := func(sum string) {
-		if name, ok := s.absent.Blobs[sum]; ok && !deleted[sum] {
+		if name, ok := s.absent.Blobs[sum]; ok && !deleted[sum] && !expired[sum] {
 			named[name] = true
 		}
 	}

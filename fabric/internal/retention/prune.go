@@ -121,12 +121,23 @@ func (k *Keeper) runPrune(ctx context.Context) {
 }
 
 // PruneAt applies the retention policy as of the given time.
-func (k *Keeper) PruneAt(ctx context.Context, now time.Time, dry bool) (r service.PruneReport, err error) {
-	r = service.PruneReport{DryRun: dry, At: now.UTC()}
+func (k *Keeper) PruneAt(ctx context.Context, now time.Time, dry bool) (service.PruneReport, error) {
 	policy, err := k.system.Policy(ctx)
 	if err != nil {
-		return r, err
+		return service.PruneReport{DryRun: dry, At: now.UTC()}, err
 	}
+	k.mu.Lock()
+	since := time.Time{}
+	if last := &k.last; last.Policy == policy.Version && !last.At.After(now) {
+		since = last.At
+	}
+	k.mu.Unlock()
+	return k.prune(ctx, &policy, now, since, dry)
+}
+
+// prune applies a policy. Only a dry run may have other rules than those in force. For since, see [Keeper.choose].
+func (k *Keeper) prune(ctx context.Context, policy *entropy.Policy, now, since time.Time, dry bool) (r service.PruneReport, err error) {
+	r = service.PruneReport{DryRun: dry, At: now.UTC()}
 	keep := &policy.Retention
 	if len(keep.Rules) == 0 && keep.Actions == 0 {
 		r.Note = "no retention is set: everything is kept"
@@ -135,12 +146,6 @@ func (k *Keeper) PruneAt(ctx context.Context, now time.Time, dry bool) (r servic
 		}
 		return r, err
 	}
-	k.mu.Lock()
-	since := time.Time{}
-	if last := &k.last; last.Policy == policy.Version && !last.At.After(now) {
-		since = last.At
-	}
-	k.mu.Unlock()
 	s, err := k.choose(ctx, keep, now, since)
 	if err != nil {
 		return r, err
@@ -168,7 +173,7 @@ func (k *Keeper) PruneAt(ctx context.Context, now time.Time, dry bool) (r servic
 		k.last.Applied = k.last.Applied.with(keep, now)
 		k.mu.Unlock()
 	}
-	if err = k.dropExpiredOutput(ctx, s, cut, &r); err == nil {
+	if err = k.dropExpiredParts(ctx, s, cut, &r); err == nil {
 		err = k.releaseProjects(ctx, keep, cut, &r)
 	}
 	if err != nil {
@@ -311,8 +316,16 @@ func (k *Keeper) prunable(ctx context.Context, s *selection) (upto uint64, remar
 	return max(upto, k.journal.Removed()), remark, err
 }
 
-// dropExpiredOutput removes the expired output of jobs whose records are kept.
-func (k *Keeper) dropExpiredOutput(ctx context.Context, s *selection, cut journal.Cut, r *service.PruneReport) error {
+// dropExpiredParts removes the expired checkpoints and output of jobs whose records are kept.
+func (k *Keeper) dropExpiredParts(ctx context.Context, s *selection, cut journal.Cut, r *service.PruneReport) error {
+	for _, e := range s.checkpoints {
+		if cut.Gone[e.No] {
+			continue
+		}
+		if err := guarded(cut, func() error { return k.dropCheckpoints(entropy.JobID(e.ID), r) }); err != nil {
+			return err
+		}
+	}
 	for _, e := range s.output {
 		if cut.Gone[e.No] {
 			continue
@@ -361,23 +374,23 @@ func (k *Keeper) dropOutput(ids []entropy.AssignmentID, r *service.PruneReport) 
 // dropFiles removes the checkpoints and the output of pruned jobs.
 func (k *Keeper) dropFiles(jobs []*entropy.Job, r *service.PruneReport) error {
 	for _, j := range jobs {
-		bytes, there, err := k.store.WeighCheckpoints(j.ID)
-		if err != nil {
+		if err := k.dropCheckpoints(j.ID, r); err != nil {
 			return err
-		}
-		if !there {
-			continue
-		}
-		r.Checkpoints++
-		r.CheckpointBytes += bytes
-		r.Bytes += bytes
-		if !r.DryRun {
-			if err := k.store.PruneCheckpoints(j.ID, nil); err != nil {
-				return err
-			}
 		}
 	}
 	return k.dropOutput(attemptsOf(jobs...), r)
+}
+
+func (k *Keeper) dropCheckpoints(id entropy.JobID, r *service.PruneReport) error {
+	bytes, there, err := k.store.WeighCheckpoints(id)
+	if err != nil || !there {
+		return err
+	}
+	r.Checkpoints, r.CheckpointBytes, r.Bytes = r.Checkpoints+1, r.CheckpointBytes+bytes, r.Bytes+bytes
+	if r.DryRun {
+		return nil
+	}
+	return k.store.PruneCheckpoints(id, nil)
 }
 
 // dropUnreferenced removes the content that is no longer referenced.

@@ -51,7 +51,7 @@ func TestInputsOfUnmadeMembersStay(t *testing.T) {
 		must(t, err)
 		unused[sum] = true
 	}
-	must(t, keepUsed(t.Context(), j.Reader, nil, new(service.Retention), nil, now, unused))
+	must(t, keepUsed(t.Context(), j.Reader, nil, new(service.Retention), nil, unused))
 	if want := map[string]bool{tree.Sum([]byte("canceled")): true}; !maps.Equal(unused, want) {
 		t.Errorf("unused are %v, want %v", unused, want)
 	}

@@ -23,6 +23,9 @@ type selection struct {
 	noFiles map[int64]bool  // jobs whose files have expired
 	filesTo time.Time       // when the newest job in noFiles ended
 
+	saved       map[entropy.JobID]bool // jobs that have checkpoint files
+	checkpoints []journal.Ended        // those of them that are in noFiles
+
 	actors   map[entropy.JobID]time.Time // unfinished actors, with the time before which their events have expired
 	actorsTo uint64                      // the seq of the last event before the latest of those times
 }
@@ -48,7 +51,14 @@ func (s *selection) endedLast(e journal.Ended) bool {
 // choose selects the expired data. The "since" argument is the time of the previous prune. Output that had expired by
 // then is skipped, because that prune removed it.
 func (k *Keeper) choose(ctx context.Context, keep *service.Retention, now, since time.Time) (*selection, error) {
-	s := &selection{gone: make(map[int64]bool), noFiles: make(map[int64]bool)}
+	s := &selection{gone: make(map[int64]bool), noFiles: make(map[int64]bool), saved: map[entropy.JobID]bool{}}
+	saved, err := k.store.CheckpointJobs()
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range saved {
+		s.saved[id] = true
+	}
 	rules, err := k.loadRules(ctx, keep)
 	if err != nil {
 		return nil, err
@@ -140,6 +150,9 @@ func (s *selection) judgeJob(e journal.Ended, size int64, tied ruleSet, now, sin
 	}
 	if tied.expired(filesAge, e.FinishedAt, now) {
 		s.noFiles[e.No] = true
+		if s.saved[entropy.JobID(e.ID)] {
+			s.checkpoints = append(s.checkpoints, e)
+		}
 		if e.FinishedAt.After(s.filesTo) {
 			s.filesTo = e.FinishedAt
 		}

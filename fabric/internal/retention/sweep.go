@@ -11,12 +11,8 @@ const evidenceKept = 7 * 24 * time.Hour
 // packAfter is how long a small log file must be unchanged before it is moved into [artifact.PackedFile].
 const packAfter = 24 * time.Hour
 
-// checkpointsKept is how long the checkpoints of a job that failed or was canceled
-// are kept.
-const checkpointsKept = 7 * 24 * time.Hour
-
-// sweep removes the old files of results that were not accepted, abandoned uploads, and the old checkpoints and changes
-// of jobs that have ended. It also packs small log files into one file.
+// sweep removes the old files of results that were not accepted, abandoned uploads, and the checkpoint files that no job
+// can resume from. It also packs small log files into one file.
 func (k *Keeper) sweep(ctx context.Context) {
 	if !k.MayRemove("evidence and checkpoints") {
 		return
@@ -31,14 +27,11 @@ func (k *Keeper) sweep(ctx context.Context) {
 	if _, err := k.store.PackLogs(ctx, time.Now().Add(-packAfter)); err != nil && ctx.Err() == nil {
 		k.log.Warn("cannot pack small output files", "error", err)
 	}
-	if err := k.SweepProjects(ctx, time.Now()); err != nil && ctx.Err() == nil {
-		k.log.Warn("cannot sweep the projects of jobs", "error", err)
-	}
 	if err := k.MeasureActorHistory(ctx, LargeHistory); err != nil && ctx.Err() == nil {
 		k.log.Warn("cannot measure the history of actors", "error", err)
 	}
-	if n, err = k.system.SweepCheckpoints(ctx, time.Now().Add(-checkpointsKept)); err != nil {
-		k.log.Warn("cannot remove old checkpoints", "error", err)
+	if n, err = k.system.SweepCheckpoints(ctx); err != nil {
+		k.log.Warn("cannot remove unused checkpoints", "error", err)
 	}
 	if n > 0 {
 		k.log.Info("swept checkpoints", "jobs", n)

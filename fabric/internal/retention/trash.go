@@ -2,7 +2,6 @@ package retention
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/retry"
-	"github.com/entropy-fabric/entropy/internal/storagerows"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -60,78 +58,12 @@ func (k *Keeper) emptyTrash(ctx context.Context, now time.Time, kept time.Durati
 		if err != nil {
 			return err
 		}
-		return keepUsed(ctx, k.journal.Reader, k.store, &policy.Retention, k.applied(), now, unused)
+		return keepUsed(ctx, k.journal.Reader, k.store, &policy.Retention, k.applied(), unused)
 	})
-}
-
-// expireChanges moves the changes of projects that have expired by now to the trash. Those of pinned jobs do not expire.
-// It reads every job, and passes each to visit.
-func (k *Keeper) expireChanges(ctx context.Context, keep *service.Retention, now time.Time, visit func(no int64, j *entropy.Job)) error {
-	var hashes []string
-	trees := treeSet{}
-	expire := func(d *jobs.FileDelivery) {
-		if d != nil && d.Changes != nil && !now.Before(d.ExpiresAt) && k.store.Has(d.Changes.SHA256) {
-			hashes = append(hashes, d.Changes.SHA256)
-			trees.add(d.Changes.SHA256)
-		}
-	}
-	long := map[entropy.JobID]uint64{} // the versions of jobs whose records have dropped attempts
-	var expired []int64
-	err := k.journal.EachJob(ctx, func(no int64, j *entropy.Job) {
-		visit(no, j)
-		if j.Spec.Project != nil && keep.Pins(j) {
-			return
-		}
-		known := len(hashes)
-		for _, d := range j.Deliveries() {
-			expire(&d)
-		}
-		if len(hashes) > known {
-			expired = append(expired, no)
-		}
-		if j.Spec.Project != nil && j.Spec.Batch == nil && j.Attempt > len(j.Attempts) {
-			long[j.ID] = j.Version
-		}
-	})
-	for id, version := range long {
-		if err == nil {
-			err = k.eachDelivery(ctx, id, version, expire)
-		}
-	}
-	if err != nil || len(hashes) == 0 {
-		return err
-	}
-	defer k.system.Removed(nil)
-	if err := trees.eachBlob(k.store, func(sum string) { hashes = append(hashes, sum) }); err != nil {
-		return err
-	}
-	if err := k.journal.Storage().Expired(ctx, storagerows.Files, expired); err != nil {
-		return err // the next sweep finds these jobs only if their changes are still stored
-	}
-	return k.store.Trash(hashes)
-}
-
-// eachDelivery calls f with the delivery, or nil, of each of a job's events that may report the arrival of files.
-func (k *Keeper) eachDelivery(ctx context.Context, id entropy.JobID, version uint64, f func(*jobs.FileDelivery)) error {
-	const page = 1000
-	for first := uint64(1); first <= version; first += page {
-		events, err := k.journal.JobEvents(ctx, id, first, first+page-1)
-		if err != nil {
-			return err
-		}
-		for _, e := range events {
-			var attrs entropy.JobAttrs
-			if e.Type == entropy.JobEvidence && json.Unmarshal(e.Attrs, &attrs) == nil {
-				f(attrs.Delivery)
-			}
-		}
-	}
-	return nil
 }
 
 // keepUsed deletes from a set of hashes those that a job, a schedule, a kind or an array still uses.
-func keepUsed(ctx context.Context, r *journal.Reader, store tree.Store, keep *service.Retention, applied expiries, now time.Time,
-	unused map[string]bool) error {
+func keepUsed(ctx context.Context, r *journal.Reader, store tree.Store, keep *service.Retention, applied expiries, unused map[string]bool) error {
 	trees, spare := treeSet{}, func(sum string) { delete(unused, sum) }
 	// Scan schedules, kinds and arrays first, so that the scan of jobs below sees any job that they create meanwhile.
 	err := r.Documents(ctx, schedules.KindSchedule, func(d core.Document) error {
@@ -165,13 +97,8 @@ func keepUsed(ctx context.Context, r *journal.Reader, store tree.Store, keep *se
 		if j.FilesDeletedAt == nil {
 			trees.addInputs(j, applied.release(j) && !keep.Pins(j), spare)
 			if !applied.cover(j, filesAge) || keep.Pins(j) || needed[no] {
-				addArtifacts(j, spare)
+				trees.addResults(j, spare)
 			}
-			at := now
-			if j.Spec.Project != nil && keep.Pins(j) {
-				at = time.Time{}
-			}
-			trees.addChanges(j, at, spare)
 		}
 	})
 	if err != nil {

@@ -2,7 +2,6 @@ package retention
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -13,13 +12,13 @@ type treeSet map[string]bool
 
 func (t treeSet) add(sum string) { t[sum] = true }
 
-// addContent calls f with the hashes of a job's inputs, directory trees and artifacts. It also adds the trees to t.
+// addContent calls f with the hashes of a job's inputs, directory trees and results. It also adds the trees to t.
 func (t treeSet) addContent(j *entropy.Job, f func(sum string)) {
 	t.addInputs(j, false, f)
-	addArtifacts(j, f)
+	t.addResults(j, f)
 }
 
-// addInputs is like addContent without the artifacts. Of a released project, it includes only the list of its files.
+// addInputs is like addContent without the results. Of a released project, it includes only the list of its files.
 func (t treeSet) addInputs(j *entropy.Job, released bool, f func(sum string)) {
 	for _, spec := range j.Specs() {
 		for i := range spec.Inputs {
@@ -36,9 +35,16 @@ func (t treeSet) addInputs(j *entropy.Job, released bool, f func(sum string)) {
 	}
 }
 
-func addArtifacts(j *entropy.Job, f func(sum string)) {
+// addResults is like addContent for a job's artifacts and changes.
+func (t treeSet) addResults(j *entropy.Job, f func(sum string)) {
 	for _, a := range j.AllArtifacts() {
 		f(a.SHA256)
+	}
+	for _, d := range j.Deliveries() {
+		if d.Changes != nil {
+			f(d.Changes.SHA256)
+			t.add(d.Changes.SHA256)
+		}
 	}
 }
 
@@ -47,16 +53,6 @@ func (t treeSet) addProjects(j *entropy.Job) {
 	for _, spec := range j.Specs() {
 		if spec.Project != nil {
 			t.add(spec.Project.SHA256)
-		}
-	}
-}
-
-// addChanges is like addContent for a job's changes to its project. It skips those that had expired at the given time.
-func (t treeSet) addChanges(j *entropy.Job, at time.Time, f func(sum string)) {
-	for _, d := range j.Deliveries() {
-		if d.Changes != nil && at.Before(d.ExpiresAt) {
-			f(d.Changes.SHA256)
-			t.add(d.Changes.SHA256)
 		}
 	}
 }

@@ -58,7 +58,7 @@ func wrote(t *testing.T, paths ...string) (*plane, *entropy.Job) {
 		t.Fatal(err)
 	}
 	now := time.Now()
-	d := jobs.FileDelivery{Changes: &entropy.Tree{SHA256: tree.Sum(manifest), Files: len(paths)}, ExpiresAt: now.Add(time.Hour)}
+	d := jobs.FileDelivery{Changes: &entropy.Tree{SHA256: tree.Sum(manifest), Files: len(paths)}}
 	j := &entropy.Job{ID: "j", Number: 7, State: entropy.Succeeded, Spec: entropy.JobSpec{Project: new(entropy.Tree)},
 		Artifacts: []entropy.Artifact{{Name: "model", Size: 7, SHA256: tree.Sum([]byte("weights"))}},
 		Attempts:  []entropy.Attempt{{Number: 1, EndedAt: &now, Deliveries: []jobs.FileDelivery{d}}}}
@@ -152,8 +152,6 @@ func TestFilesThatAreGone(t *testing.T) {
 	const pruned = "its artifacts were pruned under the retention rules"
 	says("its changes were pruned, or are missing on the control plane", pruned)
 	past := time.Date(2020, 1, 2, 3, 4, 5, 0, time.UTC)
-	j.Attempts[0].Deliveries[0].ExpiresAt = past
-	says("its changes expired at 2020-01-02T03:04:05Z", pruned)
 	j.FilesDeletedAt = &past
 	says("its files were deleted at 2020-01-02T03:04:05Z")
 }

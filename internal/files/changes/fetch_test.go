@@ -122,20 +122,19 @@ func TestOnlyTheUsersOwnJobChoosesTheDirectoryOfAFetch(t *testing.T) {
 }
 
 func TestAReplacedResultIsKeptUnlessItCanBeFetchedAgain(t *testing.T) {
-	version, day := tree.Sum([]byte("old")), 24*time.Hour
+	version := tree.Sum([]byte("old"))
 	manifest := (&tree.Manifest{
 		Blobs:   []tree.Blob{{SHA256: version, Size: 3}},
 		Entries: []tree.Entry{{Kind: tree.File, Path: "out", Mode: 0o644, SHA256: version, Size: 3}},
 	}).Encode()
-	changes, late := &entropy.Tree{SHA256: tree.Sum(manifest)}, time.Now().Add(minRecovery+day)
+	changes := &entropy.Tree{SHA256: tree.Sum(manifest)}
 	for name, c := range map[string]struct {
 		delivery jobs.FileDelivery
 		kept     bool
 	}{
-		"stored long enough":      {delivery: jobs.FileDelivery{Changes: changes, ExpiresAt: late}},
-		"expires soon":            {delivery: jobs.FileDelivery{Changes: changes, ExpiresAt: late.Add(-2 * day)}, kept: true},
-		"recovered after a crash": {delivery: jobs.FileDelivery{Changes: changes, ExpiresAt: late, Recovered: true}, kept: true},
-		"not stored":              {delivery: jobs.FileDelivery{ExpiresAt: late}, kept: true},
+		"stored":                  {delivery: jobs.FileDelivery{Changes: changes}},
+		"recovered after a crash": {delivery: jobs.FileDelivery{Changes: changes, Recovered: true}, kept: true},
+		"not stored":              {delivery: jobs.FileDelivery{}, kept: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			earlier := &entropy.Job{ID: "a", Attempts: []entropy.Attempt{{Deliveries: []jobs.FileDelivery{c.delivery}}}}

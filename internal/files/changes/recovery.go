@@ -3,14 +3,10 @@ package changes
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 )
-
-// minRecovery is how long the control plane must still keep a result for a fetch to replace it without a local copy.
-const minRecovery = 7 * 24 * time.Hour
 
 // recovery finds out whether results that were fetched earlier can be fetched again.
 type recovery struct {
@@ -38,10 +34,10 @@ func (r *recovery) load(ctx context.Context, id entropy.JobID) map[[2]string]str
 	}
 	for _, t := range current(j) {
 		for _, d := range t.Deliveries {
-			if d.Changes == nil || d.Recovered || time.Until(d.ExpiresAt) < minRecovery {
+			if d.Changes == nil || d.Recovered {
 				continue
 			}
-			text := fmt.Sprintf("entropy fetch %s -O DIR (until %s)", ref(j), d.ExpiresAt.Format(time.DateOnly))
+			text := fmt.Sprintf("entropy fetch %s -O DIR", ref(j))
 			m, err := r.manifest(ctx, id, d.Changes.SHA256)
 			for i := 0; err == nil && i < len(m.Entries); i++ {
 				e := shipped.FromTree(&m.Entries[i], m.Blobs)

@@ -75,11 +75,6 @@ func whyMissing(j *entropy.Job, err error) string {
 	if errors.As(err, new(undeliveredError)) || entropy.ErrorCode(err) != entropy.CodeNotFound {
 		return strings.TrimPrefix(entropy.AsError(err).Message, reasons.AboutJob(shipped.Name(j)).String())
 	}
-	for _, d := range slices.Backward(j.Deliveries()) {
-		if d.Changes != nil && time.Now().After(d.ExpiresAt) {
-			return "its changes expired at " + d.ExpiresAt.Format(time.RFC3339)
-		}
-	}
 	return "its changes were pruned, or are missing on the control plane"
 }
 

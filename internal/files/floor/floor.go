@@ -4,8 +4,6 @@
 package floor
 
 import (
-	"time"
-
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
@@ -23,14 +21,6 @@ const Hurdle = "disk_space"
 
 // Advice tells a user how to make room.
 const Advice = "list the largest jobs with entropy files usage, and delete other jobs' files with entropy files rm JOB"
-
-// ReleaseAfter is the age of the projects that [ReleaseAdvice] is about.
-const ReleaseAfter = 30 * 24 * time.Hour
-
-// ReleaseAdvice suggests the retention rule that would free the given number of bytes.
-func ReleaseAdvice(bytes int64) string {
-	return "the directories of old --here jobs hold " + human.Size(bytes) + " that nothing else uses; to free that, run: entropy retention set --projects 30d"
-}
 
 // TooSmall reports whether err is a refusal that no deletion can resolve.
 func TooSmall(err error) bool {

@@ -2,26 +2,27 @@
 import type { FileDelivery, Job } from "./api.gen";
 import { refOf } from "./names";
 import { Command } from "./parts";
-import { count, hm, ms, Plain, size } from "./words";
+import { count, hm, Plain, size } from "./words";
 
 const deliveries = (j: Job) => (j.files_deleted_at ? [] : j.attempts?.findLast((a) => a.deliveries?.length)?.deliveries ?? []);
 
 /** describe leaves out why files are missing, which the list of files reports. */
-function describe({ changes, expires_at: until, pending, problem, recovered }: FileDelivery): string[] {
+function describe({ changes, pending, problem, recovered }: FileDelivery): string[] {
   if (pending) return [problem || "Its files are in transit"];
-  return changes && ms(until) > Date.now() ? [`${recovered ? "Recovered" : "It changed"} ${count(changes.files ?? 0, "file")} (${size(changes.size ?? 0)}), kept until ${hm(until)}`] : [];
+  return changes ? [`${recovered ? "Recovered" : "It changed"} ${count(changes.files ?? 0, "file")} (${size(changes.size ?? 0)})`] : [];
 }
 
-/** changesOf is the changed files of a job that can still be fetched, if there are any. */
-export const changesOf = (j: Job) => deliveries(j).find((d) => d.changes?.files && ms(d.expires_at) > Date.now())?.changes;
+/** changesOf is the changed files of a job, if there are any. */
+export const changesOf = (j: Job) => deliveries(j).find((d) => d.changes?.files)?.changes;
 
 /** showInPlace says how a job that runs in the user's directory gets its files into the console. */
 const showInPlace = ({ spec }: Job) => (spec.here ? "To see them all here, submit it with --project . to run it in a copy." : "To see them all here, submit it with --ship.");
 
-/** Changes describes what a job with a project or --here wrote, and how to get it. */
+/** Changes describes what a job wrote, and how to get it. */
 export function Changes({ j }: { j: Job }) {
   const placed = j.spec.here ?? j.spec.batch;
-  if (!j.spec.project) return placed ? <p class="soft wraps">It writes its files directly to <span class="mono">{placed.dir.path}</span>. {showInPlace(j)}</p> : null;
+  if (!j.spec.project && placed) return <p class="soft wraps">It writes its files directly to <span class="mono">{placed.dir.path}</span>. {showInPlace(j)}</p>;
+  if (!j.spec.project && !deliveries(j).length) return null;
   if (j.files_deleted_at) return j.array ? <p class="soft">Its files were deleted {hm(j.files_deleted_at)}.</p> : null;
   const lines = deliveries(j).flatMap(describe);
   return <>
@@ -32,4 +33,4 @@ export function Changes({ j }: { j: Job }) {
 }
 
 /** noArtifacts is the text for a job that names no artifacts; "" if Changes describes its files. */
-export const noArtifacts = ({ spec }: Job) => (spec.project || spec.here || spec.batch ? "" : "It keeps no files. Name them with --artifact.");
+export const noArtifacts = (j: Job) => (j.spec.project || j.spec.here || j.spec.batch || deliveries(j).length ? "" : "It has saved no files.");

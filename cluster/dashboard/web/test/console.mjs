@@ -75,7 +75,7 @@ const journeys = {
     await admin.job("shipped");
     await see("It changed 1 file (3 B)");
     await see(fetch);
-    assert.equal(await page.getByText("It keeps no files").count(), 0);
+    assert.equal(await page.getByText("It has saved no files").count(), 0);
   },
   async "a job's page shows its tree, and sends to an actor"() {
     const spawn = `"${process.env.ENTROPY}" submit --id tree-child --name twig --hold -- true && exec "${process.env.ENTROPY}" recv`;

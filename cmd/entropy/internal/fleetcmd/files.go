@@ -13,7 +13,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
-	"github.com/entropy-fabric/entropy/internal/files/floor"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/jobref"
@@ -42,9 +41,6 @@ func filesUsageCommand(a *cli.App) *cobra.Command {
 				defer noteOtherTenants(ctx, a, client, u.Tenant)
 			}
 			status, err := client.Status(ctx) // not every role may read it
-			if status.Releasable > 0 {
-				defer a.Notef("%s", floor.ReleaseAdvice(status.Releasable))
-			}
 			if err == nil && !slices.ContainsFunc(status.AlarmDetails, func(x service.Alarm) bool { return x.Kind == alarms.ResultsWaiting }) {
 				return printUsage(a, &u, nil)
 			}

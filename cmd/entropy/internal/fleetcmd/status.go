@@ -63,6 +63,9 @@ func drawStatus(a *cli.App, s *entropy.Status, needs *service.Attention) error {
 	if s.FileStore != nil {
 		t.Row("File store", diskRow(s.FileStore))
 	}
+	for _, x := range s.Savings {
+		t.Row("Can free", human.Size(x.Bytes)+" with: "+cli.Printable(x.Command))
+	}
 	if len(s.ActorHistory) > 0 {
 		t.Row("Actor history", actorHistoryRow(s.ActorHistory))
 	}

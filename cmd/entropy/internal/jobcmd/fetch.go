@@ -203,19 +203,17 @@ func drawDeliveries(a *cli.App, j *entropy.Job) {
 }
 
 func describeDelivery(j *entropy.Job, d *jobs.FileDelivery) (lines []string) {
-	switch until := d.ExpiresAt.Format(time.DateOnly); {
+	switch {
 	case d.Pending && d.Problem == "":
 		lines = append(lines, "in transit")
 	case d.Changes == nil:
-	case time.Now().After(d.ExpiresAt):
-		lines = append(lines, "its changes expired on "+until+", unless the job was pinned by then")
 	default:
 		verb := "changed"
 		if d.Recovered {
 			verb = "recovered"
 		}
-		lines = append(lines, fmt.Sprintf("%s %s (%s), kept until %s; download with: entropy fetch %s",
-			verb, human.Count(d.Changes.Files, "file"), human.Size(d.Changes.Size), until, cli.JobRef(j)))
+		lines = append(lines, fmt.Sprintf("%s %s (%s); download with: entropy fetch %s",
+			verb, human.Count(d.Changes.Files, "file"), human.Size(d.Changes.Size), cli.JobRef(j)))
 	}
 	if d.Problem != "" {
 		lines = append(lines, d.Problem)

@@ -160,10 +160,10 @@ func (v *verification) verifyLogsAndLedger(ctx context.Context, store *artifact.
 	}
 }
 
-// checkChanges records which blobs of a job's unexpired changes to its project are missing from the store.
+// checkChanges records which blobs of a job's changes are missing from the store.
 func (c *contentReport) checkChanges(store *artifact.Store, j *entropy.Job) {
 	for _, d := range j.Deliveries() {
-		if d.Changes == nil || time.Now().After(d.ExpiresAt) {
+		if d.Changes == nil || d.MayHaveExpired(time.Now()) && !store.Has(d.Changes.SHA256) {
 			continue
 		}
 		blobs, _ := tree.StoredBlobs(store, d.Changes.SHA256) // a missing or damaged manifest is reported as such
