@@ -165,7 +165,7 @@ func (f *Failed) Error() string {
 }
 
 // Wait waits for a job to end and returns it. The error is a [Failed] if the job did not succeed. Wait retries through
-// restarts of the control plane. If a successful job has lost work, such as undeclared files, Wait logs that with [log/slog].
+// restarts of the control plane. If a successful job has lost work, such as killed processes, Wait logs that with [log/slog].
 func Wait(ctx context.Context, h *Handle) (*Job, error) {
 	j, err := h.Wait(ctx)
 	if err != nil {

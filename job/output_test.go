@@ -40,7 +40,7 @@ func TestWaitLogsNotes(t *testing.T) {
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(&logged)
 	lab := entropytest.Serve(t, tile.Handle(func(_ context.Context, s string) (string, error) { return s, nil }))
-	for note, want := range map[string]bool{"left behind and deleted: model.bin": true, "its start was delayed by 3s": false} {
+	for note, want := range map[string]bool{"it left processes running": true, "its start was delayed by 3s": false} {
 		h, err := job.Start(t.Context(), noting{lab, note}, job.Spec{Handler: "tile", Payload: []byte(`"a"`)})
 		if err == nil {
 			_, err = job.Wait(t.Context(), h)

@@ -10,11 +10,11 @@ import (
 )
 
 // FileDelivery describes the files that a worker sends after an assignment has ended: the artifacts of a canceled job,
-// and a job's changes to its project.
+// and a job's changes to its working directory.
 type FileDelivery struct {
 	AssignmentID core.AssignmentID `json:"assignment_id"`
 	Pending      bool              `json:"pending,omitempty"` // the files are still in transit
-	Changes      *Tree             `json:"changes,omitempty"` // the new and changed files of the project; see project.Fetch
+	Changes      *Tree             `json:"changes,omitempty"` // the new and changed files; see project.Fetch
 	Problem      string            `json:"problem,omitempty"` // why some files were not stored, and where they are; if Pending, why they wait
 
 	// Checkpoint means that the pending files include the last checkpoint of a canceled attempt.

@@ -25,13 +25,13 @@ func (s *Service) selectChanges(ctx context.Context, j *entropy.Job, hashes []st
 	}
 	var known []string
 	for _, spec := range j.Specs() {
-		if spec.Project != nil && len(j.Edits) > 0 {
+		if spec.Project != nil {
 			known = append(known, spec.Project.SHA256)
 		}
 	}
 	for _, d := range j.Deliveries() {
-		if d.Changes != nil && j.Spec.Project != nil {
-			known = append(append(known, j.Spec.Project.SHA256), s.cfg.Trees.InputHashes(&entropy.JobSpec{Project: d.Changes})...)
+		if d.Changes != nil {
+			known = append(known, s.cfg.Trees.InputHashes(&entropy.JobSpec{Project: d.Changes})...)
 		}
 	}
 	gone := entropy.Errorf(entropy.CodeNotFound, "the changes of job %s were pruned, or lack this content", j.ID)

@@ -1,6 +1,7 @@
 package supervisor
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -32,6 +33,8 @@ type place struct {
 
 	temp       string // the run's TMPDIR
 	setupTemp  string // its setup's TMPDIR, which like the environment is outside any overlay
+	homeDir    string // see makeHome
+	tempHome   bool   // TMPDIR contains a home
 	setupGroup int    // the GID that may read the tenant's environments; 0 if the run needs none
 
 	spare     *spare // nil if the directories cannot be reused
@@ -48,7 +51,7 @@ type place struct {
 func (p *place) make(x *spool.Exit, s *shortage) (err error) {
 	steps := []func() error{
 		p.holdHome, p.makeWorkspace, p.makeTemp, p.makeCheckpointDir, p.writeHosts, p.readPlan,
-		p.assignAccount, p.admitToEnvironment, p.moveTemp, p.fillWorkspace, p.makePass,
+		p.assignAccount, p.admitToEnvironment, p.moveTemp, p.makeHome, p.fillWorkspace, p.makePass,
 	}
 	for i := 0; i < len(steps) && err == nil; i++ {
 		err = s.retry(steps[i])
@@ -98,10 +101,11 @@ func (p *place) assignAccount() error {
 	if err := p.giveDirectories(); err != nil || spare == nil {
 		return err
 	}
-	if err := p.shareWorkspace(); err != nil {
+	if err := cmp.Or(p.makeHome(), p.shareWorkspace()); err != nil {
 		return err
 	}
 	p.e.users.Return(spare.user)
+	spare.hasHome = spare.hasHome || p.tempHome
 	spare.array, spare.user, spare.found = p.item.array(), p.lent(), foundProgram{}
 	p.e.spares.mark(spare)
 	return nil

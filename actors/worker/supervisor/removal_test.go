@@ -69,7 +69,7 @@ func TestAFailedJobDiscardsItsChangesOnlyOnRequest(t *testing.T) {
 		filetest.Must(t, os.WriteFile(p.plan.Project.ManifestFile(), new(filetree.Manifest).Encode(), 0o600))
 		filetest.Write(t, p.dir.Scratch(), filetest.Tree{"model": "half"})
 		x := spool.Exit{Completion: jobs.Completion{Outcome: jobs.OutcomeFailed}}
-		(&results{e: e, item: item, place: p, directory: new(directory)}).noteUndeclared(&x, time.Time{})
+		(&results{e: e, item: item, place: p, directory: new(directory)}).listUndeclared(&x, time.Time{})
 		if list, err := undeclared.LoadList(p.dir); err != nil || !x.Changes || len(list.Entries) != want || onlyOnSuccess && !list.Continued {
 			t.Errorf("only on success: %t; the changes are %+v: %v", onlyOnSuccess, list, err)
 		}

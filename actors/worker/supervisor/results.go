@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
@@ -96,48 +97,48 @@ func (s *results) gather(ctx context.Context, x *spool.Exit, w workspace.Wanted)
 	})
 }
 
-// noteUndeclared lists a run's changes to its project. Without a project, it names the files that the run leaves behind.
-// Its inputs were in place at the given time.
-func (s *results) noteUndeclared(x *spool.Exit, prepared time.Time) {
+// listUndeclared lists what a run wrote, if it has a project or declares no artifacts. Its inputs were in place at the given time.
+func (s *results) listUndeclared(x *spool.Exit, prepared time.Time) {
 	spec, c := &s.item.Assignment.Spec, &x.Completion
 	discards := spec.ArtifactsOn == jobs.ArtifactsOnSuccess && c.Outcome != jobs.OutcomeSucceeded
 	var err error
 	switch {
-	case s.place.untouched || spec.Cwd != "" || s.item.inCopy():
+	case s.place.untouched || s.item.inCopy():
+	case spec.Cwd != "" && (!s.place.tempHome || dirid.Placement(spec) != nil): // the files stay where it wrote them
 	case discards && spec.Here == nil:
 	case discards && !collect.SavesCopy(spec, c):
 		x.Changes, err = true, undeclared.Discard(s.place.dir)
 	case s.place.plan.Project != "":
-		err = s.listChanges(x)
-	case spec.Actor || c.Outcome == jobs.OutcomeStopped && c.Reason != entropy.ReasonCancel: // it will run again
-	default:
-		if note := undeclared.Note(s.place.dir, spec, c.Artifacts, prepared); note != "" {
-			c.Notes = append(c.Notes, note)
-		}
+		err = s.listChanges(x, s.directory.placed)
+	case len(spec.Artifacts) == 0 && spec.Named == nil: // a named actor keeps only its state
+		err = s.listChanges(x, prepared)
 	}
 	if err != nil {
-		s.e.log.Warn("cannot list a job's changes to its project", slog.Any("error", err), slog.String("job_id", string(c.JobID)))
+		s.e.log.Warn("cannot list a job's changes", slog.Any("error", err), slog.String("job_id", string(c.JobID)))
 	}
 }
 
-// listChanges saves the list of a run's changes to its project, and notes what the user will not get as expected.
-func (s *results) listChanges(x *spool.Exit) (err error) {
-	var skipped, committed, withPath []string
+// listChanges saves the list of a run's changes, and notes what the user will not get as expected.
+func (s *results) listChanges(x *spool.Exit, placed time.Time) (err error) {
+	var committed, withPath []string
 	c, here := &x.Completion, s.item.Assignment.Spec.Here != nil
-	start := changes.Start{Placed: s.directory.placed, Continued: here, Aliases: append(s.directory.view.Paths(), s.place.shared),
-		Skipped: func(dir string) { skipped = append(skipped, dir) }, Committed: func(dir string) { committed = append(committed, dir) }}
+	if s.place.tempHome || s.directory.view.HasTempHome() {
+		temp := s.e.root.Temp(c.AssignmentID)
+		if err := s.item.As.Do(func() error { return undeclared.KeepHome(s.place.dir, temp) }); err != nil {
+			c.Notes = append(c.Notes, cut("warning: files in its temporary home are lost: "+err.Error()))
+		}
+	}
+	start := changes.Start{Placed: placed, Continued: here, Aliases: append(s.directory.view.Paths(), s.place.shared),
+		Committed: func(dir string) { committed = append(committed, dir) }}
 	if here && s.directory.view.Path() == "" { // the copy is not at the submitter's path
 		start.HasPath = func(name string) { withPath = append(withPath, name) }
 	}
-	x.Changes, err = undeclared.SaveList(s.place.dir, &s.place.plan, &s.item.As, &start)
+	x.Changes, err = undeclared.SaveList(s.place.dir, &s.place.plan, s.item.Assignment.Spec.Inputs, &s.item.As, &start)
 	if len(committed) > 0 {
 		c.Notes = append(c.Notes, cut(reasons.LostCommits.String()+human.Some(committed, 5)))
 	}
 	if len(withPath) > 0 {
 		c.Notes = append(c.Notes, cut(reasons.WorkerPaths.String()+human.Some(withPath, 5)+" (files that a later job writes there are lost)"))
-	}
-	if len(skipped) > 0 {
-		c.Notes = append(c.Notes, cut(changes.LeftBehind+human.Some(skipped, 5)+"; Git repositories and hidden directories named *cache are not kept"))
 	}
 	return err
 }

@@ -299,7 +299,7 @@ func (r *run) listResults(x *spool.Exit, prepared time.Time) {
 	if err := s.collect(x); err != nil {
 		r.broken(&x.Completion, err)
 	}
-	s.noteUndeclared(x, prepared)
+	s.listUndeclared(x, prepared)
 }
 
 // runProgram starts the run's program, and waits until its processes are gone.

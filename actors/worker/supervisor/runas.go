@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 )
 
 // This file runs jobs under accounts other than the worker's. The supervisor accesses such an account's files only
@@ -143,10 +145,35 @@ func (r *run) setCredentials(attr *syscall.ProcAttr, as *runas.Account) error {
 	return nil
 }
 
+// makeHome chooses the run's HOME, and creates a temporary one if the run or its container needs it.
+func (p *place) makeHome() error {
+	if p.homeDir != "" {
+		return nil
+	}
+	as, home, temp := &p.item.As, p.home(), p.temp+"/"+workspace.TempHome
+	if p.tempHome = home == p.temp || p.item.Assignment.Spec.Image != "" && !as.Allotted; home == p.temp {
+		home = temp
+	}
+	if p.tempHome && (p.spare == nil || !p.spare.hasHome) {
+		if err := os.Mkdir(temp, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+			return fmt.Errorf("make the temporary home: %w", err)
+		}
+	}
+	if p.tempHome && as.UID != 0 && (p.spare == nil || !p.spare.hasHome || p.spare.user != p.lent()) {
+		if err := p.e.root.GiveTemp(temp, as.UID, as.GID); err != nil {
+			return err
+		}
+	}
+	p.homeDir = home
+	return nil
+}
+
 // home returns a writable HOME for the run: the account's home, then the worker's HOME if the job runs as the worker,
-// and otherwise the run's TMPDIR.
+// and otherwise a temporary one. For a setup, whose files there are not kept, that is TMPDIR itself.
 func (p *place) home() (found string) {
 	switch as := &p.item.As; {
+	case p.homeDir != "":
+		return p.homeDir
 	case (as.Own || as.Allotted) && p.item.Assignment.Guest():
 		return p.dir.Scratch() // mpirun falls back to HOME if its working directory does not exist on this host
 	case as.Allotted:

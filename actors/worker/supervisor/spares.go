@@ -18,13 +18,14 @@ import (
 // directories. The directories are renamed for each run, because agents find logs by assignment ID and remove
 // directories with unknown names.
 type spare struct {
-	id    entropy.AssignmentID // the assignment that the directories are named after
-	temp  string               // the real path of TMPDIR
-	owner owner
-	array entropy.JobID // the last run's array, or ""
-	user  int           // the temporary account that owns the directories; 0 for none
-	marks [4]pristine.Mark
-	found foundProgram
+	id      entropy.AssignmentID // the assignment that the directories are named after
+	temp    string               // the real path of TMPDIR
+	owner   owner
+	array   entropy.JobID // the last run's array, or ""
+	user    int           // the temporary account that owns the directories; 0 for none
+	hasHome bool          // TMPDIR contains a temporary home
+	marks   [5]pristine.Mark
+	found   foundProgram
 }
 
 // owner identifies the jobs that may reuse each other's directories. Reuse is restricted because a renamed directory
@@ -57,9 +58,12 @@ type spares struct {
 }
 
 // dirs returns the paths of p's directories, in the same order as their recorded states.
-func (s *spares) dirs(p *spare) [4]string {
+func (s *spares) dirs(p *spare) []string {
 	d := s.root.Dir(p.id)
-	return [...]string{d.Path(), d.Scratch(), d.Artifacts(), p.temp}
+	if p.hasHome {
+		return []string{d.Path(), d.Scratch(), d.Artifacts(), p.temp, p.temp + "/" + workspace.TempHome}
+	}
+	return []string{d.Path(), d.Scratch(), d.Artifacts(), p.temp}
 }
 
 // mark records the current state of p's directories, so that later modifications can be detected.
@@ -67,8 +71,9 @@ func (s *spares) mark(p *spare) {
 	p.temp = s.root.OuterTemp(p.id)
 	dirs := s.dirs(p)
 	s.probe.Do(func() { s.precise = pristine.Precise(dirs[0]) })
-	for i, entries := range [...]int{2, 0, 0, 0} {
-		p.marks[i] = pristine.New(dirs[i], entries, s.precise)
+	entries := [...]int{2, 0, 0, len(dirs) - 4, 0} // TMPDIR has only the home, if any
+	for i, dir := range dirs {
+		p.marks[i] = pristine.New(dir, entries[i], s.precise)
 	}
 }
 

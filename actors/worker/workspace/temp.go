@@ -24,6 +24,9 @@ const maxTemp = 36
 // tempDir is the subdirectory of the state directory that holds the temporary directories.
 const tempDir = "tmp"
 
+// TempHome is the subdirectory of a temporary directory that serves as HOME for a job that has no other.
+const TempHome = ".home"
+
 // innerTemp is the temporary directory in a mounted workspace.
 const innerTemp = "/T"
 

@@ -60,12 +60,12 @@ func (noOutput) Log(context.Context, entropy.LogQuery) (entropy.LogChunk, error)
 
 func TestANoticeReportsLostWork(t *testing.T) {
 	member := &entropy.Job{State: entropy.Succeeded, StartedAt: new(noon),
-		Attempts: []entropy.Attempt{{Notes: []string{"left behind and deleted: model.bin, private", "its start was delayed by 3s"}}}}
+		Attempts: []entropy.Attempt{{Notes: []string{"it left processes running: model.bin, private", "its start was delayed by 3s"}}}}
 	var n Notifier
 	n.conf = Config{Service: noOutput{job: member}, Secrets: func(*entropy.Job) ([]string, bool) { return []string{"private"}, true }}
 	for _, j := range []*entropy.Job{member, {State: entropy.Succeeded, Array: new(jobs.ArraySummary)}} {
 		got, _, err := n.jobText(t.Context(), j)
-		if !strings.Contains(got, "Warning: left behind and deleted: model.bin") || strings.Contains(got, "private") || strings.Contains(got, "delayed") {
+		if !strings.Contains(got, "Warning: it left processes running: model.bin") || strings.Contains(got, "private") || strings.Contains(got, "delayed") {
 			t.Errorf("the notice says %q (error: %v)", got, err)
 		}
 	}

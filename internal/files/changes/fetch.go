@@ -107,10 +107,8 @@ func (f *fetcher) fetch(ctx context.Context, j *entropy.Job, dir string) error {
 		return f.missing
 	case f.inPlace:
 		f.Notef("job %s ran in %s itself, so there is nothing to fetch", name, here.Dir.Path)
-	case j.Spec.Project == nil && len(j.Spec.Artifacts) > 0 || j.Spec.Pool != nil:
-		f.Notef("job %s has no files to fetch", name)
 	case j.Spec.Project == nil:
-		f.Notef("job %s has no files to fetch; to keep a command's files, submit it with --here or --artifact", name)
+		f.Notef("job %s has no files to fetch", name)
 	case f.stored == nil && here != nil && j.Spec.ArtifactsOn != jobs.ArtifactsOnSuccess:
 		f.Notef("job %s has no stored changes", name)
 	case f.stored == nil:

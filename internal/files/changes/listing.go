@@ -182,7 +182,7 @@ func (l *listing) addJob(ctx context.Context, j *entropy.Job) (err error) {
 		return nil
 	}
 	attempts, own, inherited := current(j), len(l.own), len(l.inherited)
-	if t := j.LastAttempt(); j.Spec.Here == nil && j.Spec.Project != nil && t != nil && len(j.Deliveries()) > len(t.Deliveries) {
+	if t := j.LastAttempt(); j.Spec.Here == nil && t != nil && len(j.Deliveries()) > len(t.Deliveries) {
 		if l.repeated = append(l.repeated, shipped.Name(j)); j.Attempt > len(attempts) {
 			l.Notef("warning: job %s keeps only the changes of its last %d attempts", shipped.Name(j), len(attempts))
 		}

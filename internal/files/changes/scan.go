@@ -25,9 +25,6 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
-// LeftBehind begins the note that names the files of a job without a project.
-const LeftBehind = "left behind and deleted: "
-
 // List holds the entries that a job wrote or deleted. A file is uploaded unless its content has the entry's SHA256.
 type List struct {
 	Entries []tree.Entry
@@ -46,8 +43,6 @@ type Start struct {
 	Aliases   []string               // other paths at which the job saw the directory; "" is ignored
 	Built     string                 // the directory from which the setup copied generated files, or ""
 
-	// Skipped is called for each new directory that is not listed although it may hold results. It may be nil.
-	Skipped func(dir string)
 	// Committed is called for each shipped .git directory whose references the job has changed. It may be nil.
 	Committed func(dir string)
 	// HasPath is called for changed files that contain an alias, or Workspaces, the directory that holds those of all jobs.
@@ -76,9 +71,8 @@ func Scan(dir string, start *Start) (l List) {
 		case len(l.Entries) == jobs.MaxTreeEntries:
 			l.Problem = fmt.Sprintf("the job changed more than %d files", jobs.MaxTreeEntries)
 			return fs.SkipAll
-		case InGit(d.Name()) || start.Entries[name] == nil && !d.Type().IsRegular() && disposable(root, name):
+		case InGit(d.Name()) || start.Entries[name] == nil && !d.Type().IsRegular() && Disposable(root, name):
 			if d.IsDir() {
-				start.skip(name, d)
 				start.checkReferences(root, name)
 				return fs.SkipDir
 			}
@@ -106,27 +100,11 @@ func Scan(dir string, start *Start) (l List) {
 	return l
 }
 
-// disposable reports whether a directory is an installed environment or a cache. CACHEDIR.TAG does not count, because
+// Disposable reports whether a directory is an installed environment or a cache. CACHEDIR.TAG does not count, because
 // build tools put it beside their results.
-func disposable(root *os.Root, dir string) bool {
+func Disposable(root *os.Root, dir string) bool {
 	base := path.Base(dir)
 	return base == "node_modules" || base == ".venv" || shipped.IsCache(base+"/") || jobfs.IsEnvironment(root, dir)
-}
-
-// toolCaches are the hidden directories that well-known tools fill with data that they can compute again.
-var toolCaches = []string{".cache", ".ccache", ".gocache", ".jupyter_cache", ".mypy_cache", ".npm-cache", ".parcel-cache", ".pytest_cache",
-	".ruff_cache", ".sass-cache", ".uv-cache", ".uv_cache", ".zig-cache"}
-
-// skip reports an omitted directory if the job made it, and it is a repository or a cache of the job's own.
-func (s *Start) skip(name string, d fs.DirEntry) {
-	base := d.Name()
-	ownCache := base[0] == '.' && shipped.IsCache(base+"/") && !slices.Contains(toolCaches, base)
-	if s.Skipped == nil || s.Entries[name] != nil || !ownCache && base != ".git" || !jobs.LocalPath(name) {
-		return
-	}
-	if info, err := d.Info(); err == nil && collect.WrittenSince(info, s.Placed) {
-		s.Skipped(name)
-	}
 }
 
 // checkReferences reports an omitted directory if it is a shipped repository in which the job has written a reference.

@@ -102,8 +102,10 @@ func TestOwnPathUnderTheService(t *testing.T) {
 func TestOwnPathOutsideHome(t *testing.T) {
 	l := newOwnPathLab(t)
 	node := l.service("n1", "job", "")
-	l.expect(runHere, "cd ~/proj; echo 42 >~/results", "results on worker n1.* is not saved")
-	l.expect(runBatch, "test $HOME = $TMPDIR; bin/version", "new$")
+	l.expect(runHere+"; cat entropy-home/results", "cd ~/proj; echo 42 >~/results", " 42$")
+	l.expect(`entropy submit --wait --id plain --array 1-3 -- sh -ec "$JOB"; entropy fetch plain -O /tmp/plain >&2; cd /tmp/plain; find . -type f`,
+		`test -z "$(ls -A ~)"; test {} = 2 || exit 0; mkdir ~/out ~/.cache; touch ~/out/model ~/.cache/a ~/.history $TMPDIR/b`, ` \./entropy-home/out/model$`)
+	l.expect(runBatch, "test $HOME = $TMPDIR/.home; bin/version", "new$")
 	l.expect("mkdir /tmp/x; cd /tmp/x; "+runHere, "test ! -e /tmp/x; mkdir /tmp/y; echo 1 >/tmp/y/z; touch ~/a", "would make /tmp read-only")
 	node.Sh("test -s /tmp/y/z -a ! -e /tmp/x")
 

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/userdb"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 )
 
 // Mount points in a container.
@@ -60,7 +61,7 @@ func (e *Environment) addAccount(c *container.Run, rt *container.Runtime, dir st
 	if runas.Entry(string(image.Users[0]), 2, strconv.Itoa(a.UID)) != nil && !e.ManagedHome {
 		return nil
 	}
-	if a.Home, a.Shell = ContainerTemp, "/bin/sh"; e.ManagedHome {
+	if a.Home, a.Shell = ContainerTemp+"/"+workspace.TempHome, "/bin/sh"; e.ManagedHome {
 		a.Home = containerHome
 		c.Mounts = append(c.Mounts, container.Mount{Source: e.Account.Home, Target: a.Home})
 	}

@@ -25,9 +25,9 @@ func TestContain(t *testing.T) {
 		args, has, lack string
 		conf, home      string
 	}{
-		"temporary account": {uid: 7, lack: "/homes/ada keep-groups nofile memlock", has: "--user=7:7 HOME=/entropy/tmp " +
+		"temporary account": {uid: 7, lack: "/homes/ada keep-groups nofile memlock", has: "--user=7:7 HOME=/entropy/tmp/.home " +
 			"USER=ada --shm-size=4096 --group-add=44 --device=/dev/kfd " +
-			"stack=-1:-1 core=0:9 fsize=8:8 target=/etc/group,readonly db:x:70: ada:x:7:7::/entropy/tmp:/bin/sh"},
+			"stack=-1:-1 core=0:9 fsize=8:8 target=/etc/group,readonly db:x:70: ada:x:7:7::/entropy/tmp/.home:/bin/sh"},
 		"lasting account": {uid: 7, managed: true, has: "source=/homes/ada,target=/entropy/home HOME=/entropy/home ::/entropy/home: LOGNAME=own", lack: "LOGNAME=ada"},
 		"image's home":    {uid: 7, managed: true, home: "/app", has: "HOME=/app ::/app: target=/entropy/home"},
 		"private IPC":     {conf: "ipcns='host'", args: "--ipc=private", has: "--shm-size"},

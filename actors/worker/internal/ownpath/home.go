@@ -7,6 +7,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 )
 
 // homeLinks counts the running jobs that use each link in a home. Jobs can share a link, because it leads to the
@@ -38,15 +40,18 @@ func (v *View) chooseHome(named *mentions) error {
 		return nil
 	case v.Spec.Batch != nil && !asked:
 		return nil
-	case home == v.Temp: // scripts copy their directory to TMPDIR, so the link must not be there
+	case within(home, v.Temp):
 	case !inHome || !named.namesInHome(v.dir) || named.creates(below) || v.may(home+"/"+below, unix.F_OK):
 		return nil
 	default:
 		v.caches = home + "/.cache"
 	}
-	v.Home, v.linksHome = v.Temp+"/.home", true
+	v.Home, v.linksHome = v.Temp+"/"+workspace.TempHome, true
 	return v.As.Do(func() error { return os.MkdirAll(v.Home, 0o700) })
 }
+
+// HasTempHome reports whether the job's HOME is inside its TMPDIR.
+func (v *View) HasTempHome() bool { return v != nil && within(v.Home, v.Temp) }
 
 // linkHome makes the path that corresponds to own in the job's HOME lead to dest. If HOME has a directory there, it
 // returns that as a target for source instead.

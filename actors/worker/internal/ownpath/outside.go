@@ -24,7 +24,7 @@ const (
 	aside             = "entropy-outside" // the subdirectory of the copy for files that the job wrote to its workspace
 )
 
-// reportOutside warns of files that changed next to the copy or in a home that the worker manages.
+// reportOutside warns of files that changed next to the copy or in a lasting home.
 func (v *View) reportOutside(c *jobs.Completion) {
 	var dirs []string
 	if v.shown && v.Spec.Batch == nil && v.Spec.Image == "" {
@@ -32,9 +32,7 @@ func (v *View) reportOutside(c *jobs.Completion) {
 			dirs = append(dirs, parent)
 		}
 	}
-	if v.linksHome {
-		dirs = append(dirs, v.Home)
-	} else if v.InCopy && v.As.Allotted {
+	if v.InCopy && v.As.Allotted {
 		dirs = append(dirs, v.As.Home)
 	}
 	if v.beside != nil {

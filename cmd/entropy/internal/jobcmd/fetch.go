@@ -19,7 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
-const fetchLong = `Download what jobs wrote in their project or shipped directory, and their other artifacts, and print the paths.
+const fetchLong = `Download what jobs wrote in their working directory, and their other artifacts, and print the paths.
 They go to the directory of a --here or batch job, and otherwise to the current one, which for a job with
 a project must be that project. It waits for files that are still in transit, and resumes an interrupted
 download. The last job of a chain has the files of all. Those of an array's members arrive where the
@@ -158,9 +158,9 @@ func (w *waiter) noteDirectory(ctx context.Context, j *entropy.Job) {
 
 // noteChanges tells the submitter of a finished job how to fetch its changes.
 func noteChanges(a *cli.App, j *entropy.Job) {
-	if j.Spec.Project != nil && j.Spec.Batch == nil && (j.Array != nil || len(j.Deliveries()) > 0) {
+	if j.Spec.Batch == nil && (j.Array != nil && j.Spec.Project != nil || len(j.Deliveries()) > 0) {
 		where := ""
-		if projectDir(j) == "" {
+		if j.Spec.Project != nil && projectDir(j) == "" {
 			where = " in the project's directory"
 		}
 		a.Notef("to get the files that job %[1]s wrote, run%[2]s: entropy fetch %[1]s", cli.JobRef(j), where)

@@ -77,7 +77,7 @@ func (f *Flags) OrScript(a *cli.App, args []string, do func(f *Flags, argv []str
 	if err != nil {
 		return err
 	}
-	for _, n := range append(script.notes, script.warnOfLostFiles(merged)...) {
+	for _, n := range script.notes {
 		a.Notef("%s", cli.Printable(n))
 	}
 	return do(merged, script.argv(args[1:]))

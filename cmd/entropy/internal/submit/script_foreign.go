@@ -152,12 +152,3 @@ func (s *script) translateForeign(now time.Time) (said []string, err error) {
 	}
 	return append(said, notes...), nil
 }
-
-// warnOfLostFiles returns a warning if a script for another scheduler would lose the files that it writes.
-func (s *script) warnOfLostFiles(f *Flags) []string {
-	if len(s.foreign) == 0 || len(f.Spec.Artifacts) > 0 || f.Spec.Cwd != "" || f.Here || f.ProjectDir != "" {
-		return nil
-	}
-	return []string{"warning: " + s.path + " runs in a scratch directory, and the files that it writes there are deleted; " +
-		"add --here, name them with --artifact, or use entropy sbatch SCRIPT, which keeps them"}
-}
