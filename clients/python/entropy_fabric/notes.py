@@ -26,5 +26,4 @@ def log_notes(info: Mapping[str, Any]) -> None:
         if reasons.is_routine(note) or (kind in _logged and now - _logged[kind] < QUIET):
             continue
         _logged[kind] = now
-        text = reasons.with_python_advice(note)
-        log.warning("job %s: %s (not repeated for other jobs within a minute)", info.get("number") or info["id"], text)
+        log.warning("job %s: %s (not repeated for other jobs within a minute)", info.get("number") or info["id"], note)

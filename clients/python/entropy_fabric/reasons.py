@@ -18,11 +18,6 @@ def is_routine(note: str) -> bool:
     return bool(re.search(f"{_ABOUT_WORKER}|(?<!warning: )the job's copy is not at |{_PACKAGES}", note))
 
 
-def with_python_advice(note: str) -> str:
-    """Returns a note with this client's arguments in place of the CLI's flags."""
-    return note.replace("use --here or --artifact", "pass project= or artifacts=")
-
-
 def output_not_stored(note: str, stream: str) -> bool:
     """Reports whether an attempt's note says that some of a stream, "stdout" or "stderr", was lost."""
     return f"standard {'error' if stream == 'stderr' else 'output'} was not stored completely" in note

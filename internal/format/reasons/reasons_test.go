@@ -84,7 +84,6 @@ var released = []struct {
 	{InARow.In, "actors/analyzer", "3 {cases in a row since} 10:00 have waited"},
 
 	// Only the Python client or the console looks for these.
-	{nil, "actors/worker/internal/undeclared", "to keep files, {use --here or --artifact}"},
 	{nil, "fabric/internal/history", "{started anew}"},
 	{nil, "fabric/internal/history", "{cut off}"},
 }
