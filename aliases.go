@@ -260,13 +260,16 @@ type BulkReply = jobs.BulkReply
 //		Queue  string            // jobs in this queue
 //		Tenant string            // jobs of this tenant
 //		Name   string            // jobs with exactly this name
-//		Array  JobID             // the members of this array
+//		Array  JobID             // the latest run of each member of this array
 //		Labels map[string]string // jobs with all of these labels
 //		Number uint64            // the job or array with this number
 //		User   string            // jobs submitted by this user or token
 //		Since  time.Time         // jobs submitted at or after this time
 //		Until  time.Time         // jobs submitted before this time
 //		Held   bool              // only jobs that are held and have not ended
+//
+//		// Dir selects the jobs that were submitted to start in this directory or below it, by Here, Batch or Cwd. It is an absolute path.
+//		Dir string
 //
 //		ActiveSince time.Time // jobs that have not ended, or ended at or after this time
 //
@@ -286,8 +289,8 @@ type BulkReply = jobs.BulkReply
 //		// priority, Held and Blocked, are listed as one job. JobPage.Folded gives the indexes of the omitted ones. An older
 //		// control plane ignores OmitEnv and Fold.
 //		Fold bool
-//		// Collapse lists an array and its retries as one job, if any member matches; it may appear on several pages. With
-//		// Array, it lists each member's retry in place of the member. Only the HTTP client supports it.
+//		// Collapse lists an array and its retries as one job, if any member matches; it may appear on several pages.
+//		// Only the HTTP client supports it.
 //		Collapse bool
 //		// Group, with Collapse, also lists the calls of a pool and the actors of a kind as one job each; see JobPage.Groups.
 //		// It has no effect if the filter has a number, or the label of a pool or kind.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -133,7 +134,14 @@ var ErrProxyLimit = transport.ErrProxyLimit
 
 type call = transport.Request
 
-func (c *Client) call(ctx context.Context, q call) error { return c.transport.Call(ctx, q) }
+func (c *Client) call(ctx context.Context, q call) error {
+	if jobs.OriginalFrom(ctx) {
+		query := url.Values{"original": {"true"}}
+		maps.Copy(query, q.Query)
+		q.Query = query
+	}
+	return c.transport.Call(ctx, q)
+}
 
 // fetch makes a call and returns the decoded response.
 func fetch[T any](ctx context.Context, c *Client, q call) (answer T, err error) {

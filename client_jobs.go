@@ -106,6 +106,7 @@ func (c *Client) Jobs(ctx context.Context, f JobFilter) (JobPage, error) {
 	setText(q, "parent", string(f.Parent))
 	setText(q, "ancestor", string(f.Ancestor))
 	setText(q, "search", f.Search)
+	setText(q, "dir", f.Dir)
 	setInt(q, "number", int64(f.Number))
 	setText(q, "user", f.User)
 	if f.Held {
@@ -133,7 +134,6 @@ func (c *Client) Jobs(ctx context.Context, f JobFilter) (JobPage, error) {
 	}
 	if f.Collapse {
 		q.Set("collapse", "true")
-		q.Set("retries", "true")
 	}
 	if f.Group {
 		q.Set("group", "true")
@@ -141,13 +141,9 @@ func (c *Client) Jobs(ctx context.Context, f JobFilter) (JobPage, error) {
 	return fetch[JobPage](ctx, c, call{Method: "GET", Path: "/v1/jobs", Query: q})
 }
 
-// ArrayFailures groups the failed members of an array by cause. With retries, a member's retry counts in its place.
-func (c *Client) ArrayFailures(ctx context.Context, id JobID, retries bool) (service.ArrayFailures, error) {
-	q := url.Values{}
-	if retries {
-		q.Set("retries", "true")
-	}
-	return fetch[service.ArrayFailures](ctx, c, call{Method: "GET", Path: jobPath(id, "/failures"), Query: q})
+// ArrayFailures groups the failed members of an array by cause.
+func (c *Client) ArrayFailures(ctx context.Context, id JobID) (service.ArrayFailures, error) {
+	return fetch[service.ArrayFailures](ctx, c, call{Method: "GET", Path: jobPath(id, "/failures")})
 }
 
 // ArrayTable returns a page of an array's members, with their parameters and the numbers that they printed last.
@@ -201,7 +197,7 @@ func (c *Client) Edit(ctx context.Context, id JobID, r EditRequest) (jobs.EditRe
 
 // Prioritize implements [Service].
 func (c *Client) Prioritize(ctx context.Context, id JobID, priority int, op Operation) (*Job, error) {
-	return c.change(ctx, jobPath(id, "/prioritize"), nil, service.PriorityRequest{Priority: priority, ID: op.ID, Reason: op.Reason}, op)
+	return c.change(ctx, jobPath(id, "/prioritize"), service.PriorityRequest{Priority: priority, ID: op.ID, Reason: op.Reason}, op)
 }
 
 // Bulk implements [Service].
@@ -210,13 +206,13 @@ func (c *Client) Bulk(ctx context.Context, r BulkRequest) (BulkReply, error) {
 }
 
 func (c *Client) act(ctx context.Context, id JobID, verb string, op Operation) (*Job, error) {
-	return c.change(ctx, jobPath(id, "/"+verb), nil, op, op)
+	return c.change(ctx, jobPath(id, "/"+verb), op, op)
 }
 
 // change sends the body of an operation, and returns the changed job.
-func (c *Client) change(ctx context.Context, path string, query url.Values, body any, op Operation) (*Job, error) {
+func (c *Client) change(ctx context.Context, path string, body any, op Operation) (*Job, error) {
 	j := new(Job)
-	err := c.call(ctx, call{Method: "POST", Path: path, Query: query, Body: body, Out: j, Mutates: true, Repeatable: op.ID != ""})
+	err := c.call(ctx, call{Method: "POST", Path: path, Body: body, Out: j, Mutates: true, Repeatable: op.ID != ""})
 	if err != nil {
 		return nil, err
 	}
@@ -255,15 +251,11 @@ func (c *Client) Log(ctx context.Context, l LogQuery) (LogChunk, error) {
 
 // Wait implements [Service]. It makes several requests if there are more than MaxBatch IDs or the limit exceeds MaxWait.
 func (c *Client) Wait(ctx context.Context, ids []JobID, limit time.Duration) ([]*Job, error) {
-	return c.waitAll(ctx, ids, nil, limit)
-}
-
-func (c *Client) waitAll(ctx context.Context, ids []JobID, query url.Values, limit time.Duration) ([]*Job, error) {
 	deadline := time.Now().Add(limit)
 	done := make([]*Job, 0, len(ids))
 	for len(ids) > 0 {
 		n := min(len(ids), MaxBatch)
-		got, err := c.waitSome(ctx, ids[:n], query, deadline)
+		got, err := c.waitSome(ctx, ids[:n], deadline)
 		if err != nil {
 			return nil, err
 		}
@@ -315,7 +307,7 @@ func (c *Client) waitAny(ctx context.Context, ids []JobID, limit time.Duration) 
 }
 
 // waitSome waits for one batch until the deadline, polling at least once.
-func (c *Client) waitSome(ctx context.Context, ids []JobID, query url.Values, deadline time.Time) ([]*Job, error) {
+func (c *Client) waitSome(ctx context.Context, ids []JobID, deadline time.Time) ([]*Job, error) {
 	open := make(map[JobID]bool, len(ids))
 	for _, id := range ids {
 		open[id] = true
@@ -330,7 +322,7 @@ func (c *Client) waitSome(ctx context.Context, ids []JobID, query url.Values, de
 			}
 		}
 		var reply service.JobList
-		err := c.call(ctx, call{Method: "POST", Path: "/v1/wait", Query: query, Body: req, Out: &reply, Wait: req.Timeout.D(), Repeatable: true})
+		err := c.call(ctx, call{Method: "POST", Path: "/v1/wait", Body: req, Out: &reply, Wait: req.Timeout.D(), Repeatable: true})
 		if err != nil {
 			return nil, err
 		}
@@ -346,38 +338,8 @@ func (c *Client) waitSome(ctx context.Context, ids []JobID, query url.Values, de
 	}
 }
 
-// WithRetries returns a view of c in which Cancel, Hold, Release, Prioritize and Wait include the retries of an array's
-// members, as on the command line. Read the state of the result with [Job.StateWithRetries].
-func (c *Client) WithRetries() Service { return withRetries{c} }
-
-type withRetries struct{ *Client }
-
-func retriesQuery() url.Values { return url.Values{"retries": {"true"}} }
-
-// Cancel implements [Service].
-func (c withRetries) Cancel(ctx context.Context, id JobID, op Operation) (*Job, error) {
-	return c.change(ctx, jobPath(id, "/cancel"), retriesQuery(), op, op)
-}
-
-// Hold implements [Service].
-func (c withRetries) Hold(ctx context.Context, id JobID, op Operation) (*Job, error) {
-	return c.change(ctx, jobPath(id, "/hold"), retriesQuery(), op, op)
-}
-
-// Release implements [Service].
-func (c withRetries) Release(ctx context.Context, id JobID, op Operation) (*Job, error) {
-	return c.change(ctx, jobPath(id, "/release"), retriesQuery(), op, op)
-}
-
-// Prioritize implements [Service].
-func (c withRetries) Prioritize(ctx context.Context, id JobID, priority int, op Operation) (*Job, error) {
-	return c.change(ctx, jobPath(id, "/prioritize"), retriesQuery(), service.PriorityRequest{Priority: priority, ID: op.ID, Reason: op.Reason}, op)
-}
-
-// Wait implements [Service].
-func (c withRetries) Wait(ctx context.Context, ids []JobID, limit time.Duration) ([]*Job, error) {
-	return c.waitAll(ctx, ids, retriesQuery(), limit)
-}
+// WithRetries returns c, whose calls on an array always include the retries of its members.
+func (c *Client) WithRetries() Service { return c }
 
 // ScheduleRequest is the body of a request to create or update a schedule.
 type ScheduleRequest struct {

@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/api/core"
 	apijobs "github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/jobref"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
@@ -89,7 +90,7 @@ func (s *System) record(ctx context.Context, o *jobOperation) (*entropy.Job, err
 	case err != nil || done:
 		return j, err
 	case j.Array != nil:
-		return s.operateOnArray(ctx, o, j)
+		return s.operateOnRuns(ctx, o, j)
 	case j.Version == 0:
 		return nil, jobdir.NotMade(j)
 	}
@@ -108,6 +109,7 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 	if err := r.Validate(); err != nil {
 		return entropy.BulkReply{}, err
 	}
+	ctx = apijobs.WithOriginal(ctx, false) // a superseded run must never be retried in bulk
 	if r.Verb == entropy.VerbPrioritize {
 		if err := s.gate.MayPrioritize(ctx, r.Priority); err != nil {
 			return entropy.BulkReply{}, err
@@ -145,7 +147,7 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 				unmade += now.Rest.Count
 			}
 		}
-		page, err := s.cfg.Journal.Jobs(ctx, r.Selected())
+		page, err := s.jobs.Latest(ctx, r.Selected(), s.cfg.Journal.Jobs)
 		if err != nil {
 			return entropy.BulkReply{}, err
 		}
@@ -171,6 +173,9 @@ func sparesNamed(r *entropy.BulkRequest) bool {
 func (s *System) countSelected(ctx context.Context, r *entropy.BulkRequest) (int64, error) {
 	f := r.Selected()
 	n, err := s.cfg.Journal.CountJobs(ctx, f)
+	if err == nil {
+		n, err = s.jobs.CountLatest(ctx, f, n)
+	}
 	if err != nil || !sparesNamed(r) && r.Verb != entropy.VerbRetry {
 		return n, err
 	}
@@ -299,34 +304,67 @@ func (s *System) bulkItem(ctx context.Context, r *entropy.BulkRequest, id entrop
 	return s.record(ctx, newJobOperation(ctx, r.Verb, id, op, r.Priority))
 }
 
-// operateOnArray carries out an operation on every unfinished member of an array.
-func (s *System) operateOnArray(ctx context.Context, o *jobOperation, whole *entropy.Job) (*entropy.Job, error) {
-	if whole.State.Terminal() {
-		if o.verb == "cancel" && whole.State == entropy.Canceled {
-			return whole, nil
-		}
+// operateOnRuns carries out an operation on the unfinished members of an array and on their retries. It is not atomic,
+// but repeating it after an error completes it.
+func (s *System) operateOnRuns(ctx context.Context, o *jobOperation, whole *entropy.Job) (*entropy.Job, error) {
+	ctx = apijobs.WithOriginal(ctx, false)
+	err := s.jobs.AddRetries(ctx, whole)
+	var retries []entropy.JobID
+	if err == nil && core.PrincipalFrom(ctx).Role != core.RoleJob { // a retry is outside the tree of an actor
+		retries, err = jobref.RetryIDs(ctx, s.cfg.Journal, whole, unfinishedStates)
+	}
+	switch state := whole.StateWithRetries(); {
+	case err != nil:
+	case !whole.State.Terminal():
+		err = s.operateOnArray(ctx, o, whole)
+	case len(retries) == 0 && (o.verb != "cancel" || state != entropy.Canceled):
 		ended := entropy.Errorf(entropy.CodeConflict, "every member of array %s has already finished", whole.ID)
-		if s.jobs.AddRetries(ctx, whole) == nil && whole.Array.Retries != nil &&
-			whole.Array.Retries.State != entropy.Failed && whole.Array.Retries.State != entropy.Canceled {
-			return nil, ended // omit the hint: the array's retries are unfinished or have succeeded
+		if whole.Array.Retries != nil && state != entropy.Failed && state != entropy.Canceled {
+			return nil, ended
 		}
 		return nil, ended.WithHint("rerun the members that did not succeed with entropy retry %s", whole.ID)
 	}
+	for i := 0; i < len(retries) && err == nil; i++ {
+		err = s.operateOnRetry(ctx, *o, retries[i])
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.Job(ctx, whole.ID)
+}
+
+// operateOnRetry extends an operation on an array to a job or array that retries members, unless that has ended meanwhile.
+func (s *System) operateOnRetry(ctx context.Context, o jobOperation, id entropy.JobID) error {
+	o.id, o.op = id, partOf(ctx, o.op, id)
+	j, err := s.jobs.Find(ctx, id)
+	if err == nil && j.Array != nil {
+		return s.operateOnArray(ctx, &o, j)
+	} else if err == nil {
+		_, err = s.operate(ctx, &o)
+	}
+	if entropy.ErrorCode(err) == entropy.CodeConflict {
+		return nil
+	}
+	return err
+}
+
+// operateOnArray carries out an operation on every unfinished member of an array, but not on their retries.
+func (s *System) operateOnArray(ctx context.Context, o *jobOperation, whole *entropy.Job) error {
 	if whole.Array.MaxFailures > 0 {
 		unlock, err := s.lockEdits(ctx, whole.TenantName())
 		if err != nil {
-			return nil, err
+			return err
 		}
 		defer unlock()
 	}
 	if whole.Array.Last >= apijobs.MaxArray { // handle uncreated members first, so that the listing below includes any created meanwhile
 		if _, err := s.feeder.Ask(ctx, o).Await(ctx); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	open, err := s.openMembers(ctx, whole.ID)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	errs := make([]error, len(open))
 	changed := make([]*entropy.Job, len(open))
@@ -340,13 +378,10 @@ func (s *System) operateOnArray(ctx context.Context, o *jobOperation, whole *ent
 	}
 	for _, err := range errs {
 		if err != nil && entropy.ErrorCode(err) != entropy.CodeConflict { // a conflict means that the job ended meanwhile
-			return nil, err
+			return err
 		}
 	}
-	if err := s.awaitRecalls(ctx, changed); err != nil {
-		return nil, err
-	}
-	return s.jobs.Find(ctx, whole.ID)
+	return s.awaitRecalls(ctx, changed)
 }
 
 // partOf derives the operation on one job from an operation on many.

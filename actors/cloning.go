@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
+	"github.com/entropy-fabric/entropy/internal/jobref"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -96,13 +97,29 @@ func (c *cloning) derivedID(old entropy.JobID) entropy.JobID {
 }
 
 // addJob adds a finished job to the set to retry.
-func (c *cloning) addJob(old *entropy.Job) error {
+func (c *cloning) addJob(ctx context.Context, old *entropy.Job) error {
 	if !old.State.Terminal() {
 		return notEnded(old)
+	}
+	if err := c.checkNotRepaired(ctx, old); err != nil {
+		return err
 	}
 	c.units = append(c.units, unit{job: old, changes: c.changes, implied: c.implied})
 	c.to[old.ID] = c.newID(old.ID)
 	return nil
+}
+
+// checkNotRepaired refuses any run of a member that a retry has repaired, because another retry would replace its result.
+func (c *cloning) checkNotRepaired(ctx context.Context, old *entropy.Job) error {
+	if old.OriginalArray() == "" {
+		return nil
+	}
+	runs, err := c.earlierRuns(ctx, old)
+	if run := reruns.Current(runs); err == nil && run != nil && run.State == entropy.Succeeded && run.Spec.Labels[jobs.LabelRetryOf] != "" {
+		return entropy.Errorf(entropy.CodeConflict, "this member was already retried, and has succeeded as job %s", jobref.Of(run)).
+			WithHint("to run it again outside its array: entropy clone %s", jobref.Of(run))
+	}
+	return err
 }
 
 // addArray adds an array's unsuccessful members to the set to retry, or every member if all succeeded.
@@ -363,7 +380,7 @@ func (s *System) clone(ctx context.Context, old *entropy.Job, op entropy.Operati
 	if old.Array != nil {
 		err = c.addArray(ctx, old.ID)
 	} else {
-		err = c.addJob(old)
+		err = c.addJob(ctx, old)
 	}
 	if err == nil {
 		err = c.accept(ctx)

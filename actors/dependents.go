@@ -72,7 +72,7 @@ func (c *cloning) addNamed(ctx context.Context, id entropy.JobID) error {
 	if old.Array != nil {
 		return c.addArray(ctx, id)
 	}
-	return c.addJob(old)
+	return c.addJob(ctx, old)
 }
 
 // checkNamedMembers returns an error if the request retries only some of an array's failed members while other jobs

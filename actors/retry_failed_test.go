@@ -72,6 +72,10 @@ func TestRetryFailedSkipsAJobWhoseOriginalRanAgain(t *testing.T) {
 
 			// A rerun of a successful job counts as a new job, so it is retried if it fails.
 			_, err = l.sys.Retry(l.t.Context(), done, entropy.Operation{})
+			if sub.Array != nil { // a repaired member keeps its result
+				l.wantCode(err, entropy.CodeConflict)
+				return
+			}
 			l.wantCode(err, "")
 			w.end(1)
 			l.wantRecovered(1)

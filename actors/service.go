@@ -203,7 +203,7 @@ func (s *System) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error
 	if err != nil {
 		return nil, err
 	}
-	err = s.jobs.AddRetries(ctx, j)
+	err = s.jobs.Follow(ctx, j)
 	s.noteStopped(j)
 	return s.withRoomWaits(s.withProgress(j)), err
 }
@@ -213,11 +213,16 @@ func (s *System) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage
 	if f.Number != 0 {
 		return s.numbered(ctx, &f)
 	}
-	page, err := s.cfg.Journal.Jobs(ctx, f)
+	page, err := s.Latest(ctx, f, s.cfg.Journal.Jobs)
 	for i, j := range page.Jobs {
 		page.Jobs[i] = s.withProgress(j)
 	}
 	return page, err
+}
+
+// Latest returns a page of a listing of the journal, in which each member of an array appears as its latest run.
+func (s *System) Latest(ctx context.Context, f entropy.JobFilter, list jobdir.Lister) (entropy.JobPage, error) {
+	return s.jobs.Latest(ctx, f, list)
 }
 
 // Retry implements entropy.Service.

@@ -53,6 +53,7 @@ const dismissedFile = "dismissed.json"
 func (c *Control) overview() *overview.Overview {
 	kinds := func() []service.Concern { return append(c.system.RejectedSends(), c.system.SlowStarts()...) }
 	return overview.New(overview.Config{Service: c.Service(), Journal: c.journal.Reader, Analyzer: c.Entropy(), Problems: c.problems,
+		Latest: c.system.Latest,
 		Listed: c.listed, Idle: c.activity.Idle, Kinds: kinds, File: filepath.Join(c.cfg.DataDir, dismissedFile), Now: time.Now})
 }
 

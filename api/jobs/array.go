@@ -259,7 +259,7 @@ type ArraySummary struct {
 	MaxFailures int   `json:"max_failures,omitempty"` // see ArraySpec
 	Held        int64 `json:"held,omitempty"`         // members that are held and have not ended; they are also counted in States
 
-	// Retries is set if unsuccessful members were retried, but only in the response to a request for this one array.
+	// Retries is set if unsuccessful members were retried. It counts the retries even if the original members were requested.
 	Retries *ArrayRetries `json:"retries,omitempty"`
 }
 

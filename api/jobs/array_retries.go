@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"time"
@@ -13,6 +14,17 @@ import (
 // ID of the array as it was first submitted.
 const LabelRetryOf = "entropy.retry-of"
 
+type originalKey struct{}
+
+// WithOriginal returns a context that says whether reading or waiting for an array means its original members. By
+// default, a member means its latest run: see [Job.FollowRetries].
+func WithOriginal(ctx context.Context, original bool) context.Context {
+	return context.WithValue(ctx, originalKey{}, original)
+}
+
+// OriginalFrom returns the value given to [WithOriginal], or false.
+func OriginalFrom(ctx context.Context) bool { return ctx.Value(originalKey{}) == true }
+
 // ArrayRetries is the status of an array with each unsuccessful member replaced by its retry.
 type ArrayRetries struct {
 	State  State           `json:"state"`
@@ -23,7 +35,7 @@ type ArrayRetries struct {
 	FinishedAt time.Time `json:"finished_at,omitzero"` // the latest end time of any retry
 }
 
-// StateWithRetries returns the job's state. For an array it takes the retries of its members into account.
+// StateWithRetries returns the job's state. For an array it counts the retries of its members, even under [WithOriginal].
 func (j *Job) StateWithRetries() State {
 	if j.Array != nil && j.Array.Retries != nil {
 		return j.Array.Retries.State

@@ -78,7 +78,7 @@ func (r *BulkRequest) Validate() error {
 	f := &r.Filter
 	filtered := len(f.States) > 0 || f.Queue != "" || f.Tenant != "" || f.Name != "" || f.Array != "" || len(f.Labels) > 0 || f.Search != "" ||
 		f.Number != 0 || f.User != "" || !f.Since.IsZero() || !f.Until.IsZero() || !f.ActiveSince.IsZero() || f.Held || f.Parent != "" || f.Ancestor != "" ||
-		len(r.Failed) > 0
+		f.Dir != "" || len(r.Failed) > 0
 	switch {
 	case !slices.Contains(Verbs, r.Verb):
 		return core.Errorf(core.CodeInvalid, "unknown verb %.40q", string(r.Verb)).WithHint("use one of %v", Verbs)
@@ -135,7 +135,7 @@ func (f *JobFilter) Selects(j *Job) bool {
 		return false
 	case f.Parent != "" && f.Parent != j.Parent(), f.Ancestor != "" && !slices.Contains(j.Ancestors(), f.Ancestor):
 		return false
-	case j.FinishedAt != nil && j.FinishedAt.Before(f.ActiveSince):
+	case j.FinishedAt != nil && j.FinishedAt.Before(f.ActiveSince), f.Dir != "" && !strings.HasPrefix(j.SubmittedDir(), strings.TrimRight(f.Dir, "/")+"/"):
 		return false
 	case f.Queue != "" && f.Queue != j.QueueName(), f.Tenant != "" && f.Tenant != j.TenantName(), f.Name != "" && f.Name != j.Spec.Name:
 		return false
@@ -180,13 +180,16 @@ type JobFilter struct {
 	Queue  string            `json:"queue,omitempty"`  // jobs in this queue
 	Tenant string            `json:"tenant,omitempty"` // jobs of this tenant
 	Name   string            `json:"name,omitempty"`   // jobs with exactly this name
-	Array  core.JobID        `json:"array,omitempty"`  // the members of this array
+	Array  core.JobID        `json:"array,omitempty"`  // the latest run of each member of this array
 	Labels map[string]string `json:"labels,omitempty"` // jobs with all of these labels
 	Number uint64            `json:"number,omitempty"` // the job or array with this number
 	User   string            `json:"user,omitempty"`   // jobs submitted by this user or token
 	Since  time.Time         `json:"since,omitzero"`   // jobs submitted at or after this time
 	Until  time.Time         `json:"until,omitzero"`   // jobs submitted before this time
 	Held   bool              `json:"held,omitempty"`   // only jobs that are held and have not ended
+
+	// Dir selects the jobs that were submitted to start in this directory or below it, by Here, Batch or Cwd. It is an absolute path.
+	Dir string `json:"dir,omitempty"`
 
 	ActiveSince time.Time `json:"active_since,omitzero"` // jobs that have not ended, or ended at or after this time
 
@@ -206,8 +209,8 @@ type JobFilter struct {
 	// priority, Held and Blocked, are listed as one job. JobPage.Folded gives the indexes of the omitted ones. An older
 	// control plane ignores OmitEnv and Fold.
 	Fold bool `json:"-"`
-	// Collapse lists an array and its retries as one job, if any member matches; it may appear on several pages. With
-	// Array, it lists each member's retry in place of the member. Only the HTTP client supports it.
+	// Collapse lists an array and its retries as one job, if any member matches; it may appear on several pages.
+	// Only the HTTP client supports it.
 	Collapse bool `json:"-"`
 	// Group, with Collapse, also lists the calls of a pool and the actors of a kind as one job each; see JobPage.Groups.
 	// It has no effect if the filter has a number, or the label of a pool or kind.

@@ -1,6 +1,8 @@
 package jobs
 
 import (
+	"cmp"
+
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
@@ -18,6 +20,34 @@ type Here struct {
 	// Declined identifies files of dependencies that the submitter has fetched and then changed or deleted, so that the
 	// job does not inherit them. The format is internal.
 	Declined string `json:"declined,omitempty"`
+}
+
+// ChangeDirectory is the shell script with which the command of a job begins if it starts below [Here.Dir]. Workers of any
+// release can run it. Unlike env -C, the shell exists everywhere, and it updates PWD.
+const ChangeDirectory = `cd "./$0" && exec "$@"`
+
+// Subdirectory returns the directory below [Here.Dir] in which the command starts, or "".
+func (s *JobSpec) Subdirectory() string {
+	if c := s.Command; len(c) > 4 && (c[0] == "sh" || c[0] == "bash") && c[1] == "-c" && c[2] == ChangeDirectory {
+		return c[3]
+	}
+	return ""
+}
+
+// SubmittedDir returns the directory in which the job was submitted to start, followed by a slash. It returns "" for a job
+// that gets a scratch directory. Edits do not change it.
+func (j *Job) SubmittedDir() string {
+	switch s := cmp.Or(j.Submitted, &j.Spec); {
+	case s.Here != nil && s.Subdirectory() != "":
+		return s.Here.Dir.Path + "/" + s.Subdirectory() + "/"
+	case s.Here != nil:
+		return s.Here.Dir.Path + "/"
+	case s.Batch != nil:
+		return s.Batch.Dir.Path + "/"
+	case s.Cwd != "":
+		return s.Cwd + "/"
+	}
+	return ""
 }
 
 func (s *JobSpec) validateHere(bad plain.Report) {

@@ -6,8 +6,10 @@ import "github.com/entropy-fabric/entropy/api/core"
 type Ref struct {
 	// Text is tried in this order: as an ID, a number (17; 17.3 or 17_3 for member 3 of array 17), a shortened ID, a named
 	// actor (KIND/NAME), a job's name, "last" and a schedule's name. "#17" is only ever a number.
+	// An array with an index means the latest run of that member; see [WithOriginal].
 	Text string
 	// Unique refuses a name that several jobs share, instead of choosing the caller's newest, and ignores schedules.
+	// It also refuses a member that was retried, unless Text is the ID of one run.
 	Unique bool
 	// Optional accepts an ID that no job has, such as that of a pruned job. The result then has an ID but no job.
 	Optional bool

@@ -17,7 +17,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/pages"
-	"github.com/entropy-fabric/entropy/internal/reruns"
 )
 
 const (
@@ -49,14 +48,12 @@ var numbers = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|0x[0
 
 // arrayFailures groups the failed members of an array by cause.
 func (s *Server) arrayFailures(w *response, r *http.Request) error {
-	q := newQuery(r)
-	retries := q.flag("retries")
-	array, err := s.array(w, r, q.err())
+	array, err := s.array(w, r, noQuery(r))
 	if err != nil {
 		return err
 	}
 	out, place := service.ArrayFailures{Causes: []service.FailureCause{}}, map[string]int{}
-	err = s.eachFailure(r.Context(), array, retries, func(j *entropy.Job) (bool, error) {
+	err = s.eachFailure(r.Context(), array, func(j *entropy.Job) (bool, error) {
 		line, err := s.lastError(r.Context(), j)
 		key := fmt.Sprintf("%s %d %s %s", j.Reason, *cmp.Or(j.ExitCode, new(0)), j.Signal, numbers.ReplaceAllString(cmp.Or(line, j.Message), "0"))
 		if _, ok := place[key]; !ok {
@@ -71,28 +68,18 @@ func (s *Server) arrayFailures(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	states := array.Array.States
-	if retries {
-		states = reruns.MemberStates(array)
-	}
-	out.Failed = max(states[entropy.Failed], out.Examined)
+	out.Failed = max(array.Array.States[entropy.Failed], out.Examined)
 	slices.SortStableFunc(out.Causes, func(a, b service.FailureCause) int { return cmp.Compare(b.Count, a.Count) })
 	return answer(w, http.StatusOK, out)
 }
 
 // eachFailure calls f for the failed members of an array, and then for those that are held after a failed attempt.
-func (s *Server) eachFailure(ctx context.Context, array *entropy.Job, retries bool, f func(*entropy.Job) (more bool, err error)) error {
-	list := s.conf.Service.Jobs
-	if retries {
-		list = func(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error) {
-			return s.pageWithRetries(ctx, f, "", false)
-		}
-	}
+func (s *Server) eachFailure(ctx context.Context, array *entropy.Job, f func(*entropy.Job) (more bool, err error)) error {
 	fold := array.Array.MaxFailures == 0 // otherwise a member that never started may have failed
 	waiting := []entropy.State{entropy.Pending, entropy.Retrying}
 	for _, filter := range []entropy.JobFilter{{States: []entropy.State{entropy.Failed}}, {States: waiting, Held: true, Fold: fold}} {
 		filter.OmitEnv, filter.Array, filter.Tenant = true, array.ID, array.TenantName()
-		for j, err := range pages.Jobs(ctx, list, filter) {
+		for j, err := range pages.Jobs(ctx, s.conf.Service.Jobs, filter) {
 			if err != nil {
 				return err
 			}
@@ -144,14 +131,11 @@ func (s *Server) archiveArray(w *response, r *http.Request) error {
 	out, succeeded := tar.NewWriter(w), 0
 	var missing strings.Builder
 	members := entropy.JobFilter{OmitEnv: true, Array: array.ID, Tenant: array.TenantName(), States: []entropy.State{entropy.Succeeded}}
-	add := func(j *entropy.Job, index int) error {
+	add := func(j *entropy.Job) (bool, error) {
 		succeeded++
-		return s.archiveMember(r.Context(), out, j, index, &missing)
+		return true, s.archiveMember(r.Context(), out, j, &missing)
 	}
-	if err := s.eachJob(r.Context(), members, func(j *entropy.Job) (bool, error) { return true, add(j, j.Spec.Array.Index) }); err != nil {
-		return err
-	}
-	if err := s.eachRetriedSuccess(r.Context(), array, add); err != nil {
+	if err := s.eachJob(r.Context(), members, add); err != nil {
 		return err
 	}
 	if n := array.Array.Count - succeeded; n > 0 {
@@ -166,31 +150,11 @@ func (s *Server) archiveArray(w *response, r *http.Request) error {
 	return out.Close()
 }
 
-// eachRetriedSuccess calls f for each failed or canceled array member that was retried successfully. It passes the job
-// that succeeded and the index of the original member.
-func (s *Server) eachRetriedSuccess(ctx context.Context, array *entropy.Job, f func(j *entropy.Job, index int) error) error {
-	if array.Array.Retries == nil {
-		return nil
-	}
-	var members, retries []*entropy.Job
-	collect := func(list *[]*entropy.Job, filter entropy.JobFilter) error {
-		return s.eachJob(ctx, filter, func(j *entropy.Job) (bool, error) { *list = append(*list, j); return true, nil })
-	}
-	err := cmp.Or(collect(&retries, array.RetriesFilter()),
-		collect(&members, entropy.JobFilter{Array: array.ID, Tenant: array.TenantName(), States: []entropy.State{entropy.Failed, entropy.Canceled}}))
-	for i, j := range array.FollowRetries(members, retries) {
-		if err == nil && j.State == entropy.Succeeded {
-			err = f(j, members[i].Spec.Array.Index)
-		}
-	}
-	return err
-}
-
 // archiveMember adds one array member's result files to the archive. It writes the names of files that are no longer
 // stored to the "missing" argument.
-func (s *Server) archiveMember(ctx context.Context, out *tar.Writer, j *entropy.Job, index int, missing *strings.Builder) error {
+func (s *Server) archiveMember(ctx context.Context, out *tar.Writer, j *entropy.Job, missing *strings.Builder) error {
 	for _, a := range j.Artifacts {
-		name := fmt.Sprintf("%d/%s", index, a.Name)
+		name := fmt.Sprintf("%d/%s", j.Spec.Array.Index, a.Name)
 		content, _, err := s.conf.Service.OpenArtifact(ctx, j.ID, a.Name)
 		if entropy.ErrorCode(err) == entropy.CodeNotFound {
 			fmt.Fprintf(missing, "%s: %s\n", name, entropy.AsError(err).Message)

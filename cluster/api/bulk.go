@@ -2,7 +2,6 @@ package api
 
 import (
 	"cmp"
-	"context"
 	"net/http"
 	"slices"
 
@@ -10,11 +9,11 @@ import (
 )
 
 func (s *Server) holdJob(w *response, r *http.Request) error {
-	return s.changeWithRetries(w, r, s.conf.Service.Hold)
+	return s.changeJob(w, r, s.conf.Service.Hold)
 }
 
 func (s *Server) releaseJob(w *response, r *http.Request) error {
-	return s.changeWithRetries(w, r, s.conf.Service.Release)
+	return s.changeJob(w, r, s.conf.Service.Release)
 }
 
 func (s *Server) requeueJob(w *response, r *http.Request) error {
@@ -34,11 +33,7 @@ func (s *Server) prioritizeJob(w *response, r *http.Request) error {
 		return err
 	}
 	var body priorityBody
-	q := newQuery(r)
-	change := s.changer(q, func(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
-		return s.conf.Service.Prioritize(ctx, id, *body.Priority, op)
-	})
-	if err := cmp.Or(q.err(), readJSON(w, r, smallBody, &body)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
 		return err
 	}
 	if body.Priority == nil {
@@ -48,7 +43,7 @@ func (s *Server) prioritizeJob(w *response, r *http.Request) error {
 	if err := cmp.Or(checkOperation(op), s.mayPrioritize(r.Context(), *body.Priority)); err != nil {
 		return err
 	}
-	j, err := change(r.Context(), id, op)
+	j, err := s.conf.Service.Prioritize(r.Context(), id, *body.Priority, op)
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
-	"github.com/entropy-fabric/entropy/internal/jobref"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
@@ -90,7 +89,7 @@ func (s *Server) submitOne(w *response, r *http.Request, body submitBody, submit
 func (q *query) jobFilter() entropy.JobFilter {
 	f := entropy.JobFilter{Queue: q.text("queue"), Tenant: q.text("tenant"), Name: q.text("name"), Array: entropy.JobID(q.text("array")), Search: q.text("search")}
 	f.Number, f.User, f.Since, f.Until = uint64(q.number("number", 1, math.MaxInt64)), q.text("user"), q.timestamp("since"), q.timestamp("until")
-	f.Held, f.ActiveSince = q.flag("held"), q.timestamp("active_since")
+	f.Held, f.ActiveSince, f.Dir = q.flag("held"), q.timestamp("active_since"), q.text("dir")
 	f.Parent, f.Ancestor = entropy.JobID(q.text("parent")), entropy.JobID(q.text("ancestor"))
 	for _, v := range q.all("state") {
 		for name := range strings.SplitSeq(v, ",") {
@@ -120,26 +119,21 @@ func (s *Server) listJobs(w *response, r *http.Request) error {
 	f, order, collapse := q.jobFilter(), q.text("sort"), q.flag("collapse")
 	f.Limit, f.Cursor = int(q.number("limit", 0, entropy.MaxBatch)), q.text("cursor")
 	f.OmitEnv, f.Fold, f.Group = q.flag("omit_env"), q.flag("fold"), q.flag("group")
-	retries := q.flag("retries")
 	if err := q.err(); err != nil {
 		return err
 	}
-	return w.result(s.visibleJobs(r.Context(), f, order, collapse, retries))
+	return w.result(s.visibleJobs(r.Context(), f, order, collapse))
 }
 
 // visibleJobs returns a page of the jobs that the caller may see, redacted for the caller.
-func (s *Server) visibleJobs(ctx context.Context, f entropy.JobFilter, order string, collapse, retries bool) (entropy.JobPage, error) {
-	list := s.jobPage
-	if retries {
-		list = s.pageWithRetries
-	}
+func (s *Server) visibleJobs(ctx context.Context, f entropy.JobFilter, order string, collapse bool) (entropy.JobPage, error) {
 	self := callingJob(ctx)
 	f.Group = f.Group && self == nil                               // a group may count jobs that a job token cannot see
 	byOwnNumber := self != nil && f.Number != 0 && f.Selects(self) // a job looks itself up, as with $SLURM_JOB_ID
 	if err := cmp.Or(ownTenant(ctx, &f.Tenant), s.ownTree(ctx, &f)); err != nil {
 		return entropy.JobPage{}, err
 	}
-	page, err := list(ctx, f, order, collapse)
+	page, err := s.pageWithRetries(ctx, f, order, collapse)
 	if err != nil {
 		return entropy.JobPage{}, err
 	}
@@ -197,7 +191,7 @@ func checkOperation(op entropy.Operation) error {
 }
 
 func (s *Server) cancelJob(w *response, r *http.Request) error {
-	return s.changeWithRetries(w, r, s.conf.Service.Cancel)
+	return s.changeJob(w, r, s.conf.Service.Cancel)
 }
 
 func (s *Server) retryJob(w *response, r *http.Request) error {
@@ -205,27 +199,13 @@ func (s *Server) retryJob(w *response, r *http.Request) error {
 }
 
 // changeJob applies an operation to the job in the path, and responds with the resulting job.
-func (s *Server) changeJob(w *response, r *http.Request, change jobref.ChangeFunc) error {
-	return s.applyChange(w, r, change, noQuery(r))
-}
-
-// changeWithRetries is like changeJob, for the routes that have the parameter retries.
-func (s *Server) changeWithRetries(w *response, r *http.Request, change jobref.ChangeFunc) error {
-	q := newQuery(r)
-	change = s.changer(q, change)
-	return s.applyChange(w, r, change, q.err())
-}
-
-func (s *Server) applyChange(w *response, r *http.Request, change jobref.ChangeFunc, queryErr error) error {
-	var op entropy.Operation
+func (s *Server) changeJob(w *response, r *http.Request, change func(context.Context, entropy.JobID, entropy.Operation) (*entropy.Job, error)) error {
 	id, err := jobID(r)
-	if err := cmp.Or(err, queryErr); err != nil {
+	if err != nil {
 		return err
 	}
-	if err := readOptionalJSON(w, r, smallBody, &op); err != nil {
-		return err
-	}
-	if err := checkOperation(op); err != nil {
+	op, err := operation(w, r)
+	if err != nil {
 		return err
 	}
 	j, err := change(r.Context(), id, op)
@@ -239,11 +219,11 @@ func (s *Server) applyChange(w *response, r *http.Request, change jobref.ChangeF
 func (s *Server) waitJob(w *response, r *http.Request) error {
 	id, err := jobID(r)
 	q := newQuery(r)
-	timeout, wait := q.wait("timeout"), s.waiter(q.flag("retries"))
+	timeout := q.wait("timeout")
 	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
-	done, err := wait(r.Context(), []entropy.JobID{id}, timeout)
+	done, err := s.conf.Service.Wait(r.Context(), []entropy.JobID{id}, timeout)
 	if err != nil {
 		return err
 	}
@@ -260,9 +240,7 @@ func (s *Server) waitJob(w *response, r *http.Request) error {
 // waitJobs waits until all (or any) of the jobs end or the timeout passes, and responds with those that ended.
 func (s *Server) waitJobs(w *response, r *http.Request) error {
 	var body service.WaitRequest
-	q := newQuery(r)
-	retries := q.flag("retries")
-	if err := cmp.Or(q.err(), readJSON(w, r, batchBody, &body)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}
 	if err := checkBatch("ids", len(body.IDs)); err != nil {
@@ -271,13 +249,10 @@ func (s *Server) waitJobs(w *response, r *http.Request) error {
 	if body.Timeout < 0 {
 		return entropy.Errorf(entropy.CodeInvalid, "timeout must not be negative")
 	}
-	if body.Any && retries {
-		return entropy.Errorf(entropy.CodeInvalid, "any cannot be combined with retries").WithHint("wait for each array in a request of its own")
-	}
 	if err := cmp.Or(s.expandJobIDs(r.Context(), body.IDs), s.ownJobs(r.Context(), body.IDs)); err != nil {
 		return err
 	}
-	wait := s.waiter(retries)
+	wait := s.conf.Service.Wait
 	if body.Any {
 		wait = s.conf.Service.WaitAny
 	}

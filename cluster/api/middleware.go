@@ -156,7 +156,10 @@ func (s *Server) enter(w *response, r *http.Request, rt route) error {
 	if err := s.origin.Check(r); err != nil {
 		return entropy.Errorf(entropy.CodeForbidden, "cross-site requests are not allowed").WithHint("use the CLI, or open the web console at its own address")
 	}
-	ctx := r.Context()
+	ctx, err := withRuns(r.Context(), r)
+	if err != nil {
+		return err
+	}
 	if s.superseded.Load() && rt.access != public {
 		return errSuperseded
 	}
@@ -194,7 +197,7 @@ func (s *Server) enter(w *response, r *http.Request, rt route) error {
 	if err := cmp.Or(s.expandPathID(r, rt.scope), s.checkScope(w, r, rt)); err != nil {
 		return err
 	}
-	err := rt.handle(w, r)
+	err = rt.handle(w, r)
 	if cause := context.Cause(ctx); err != nil && cause != nil {
 		if e, ok := errors.AsType[*entropy.Error](cause); ok {
 			return e // the server canceled the request, for shutdown or a revoked credential

@@ -24,7 +24,7 @@ type query struct {
 
 func newQuery(r *http.Request) *query {
 	values, err := url.ParseQuery(r.URL.RawQuery)
-	q := &query{values: values}
+	q := &query{values: values, used: []string{"original", "retries"}} // see withRuns
 	if err != nil {
 		q.bad("the query is not valid: %v", err)
 	}

@@ -44,11 +44,11 @@ func (v callerView) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, er
 	return v.s.conf.Service.Job(ctx, entropy.JobID(full))
 }
 
-// Jobs is like GET /v1/jobs. As in [entropy.Client.Jobs], a collapsed array includes its retries.
+// Jobs is like GET /v1/jobs. A collapsed array includes its retries; other listings have every run.
 func (v callerView) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error) {
 	collapse := f.Collapse
 	f.Collapse = false
-	return v.s.visibleJobs(ctx, f, "", collapse, collapse)
+	return v.s.visibleJobs(jobs.WithOriginal(ctx, !collapse), f, "", collapse)
 }
 
 // NamedActor is like GET /v1/actors, but does not redact the job.

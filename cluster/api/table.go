@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
-	"github.com/entropy-fabric/entropy/internal/pages"
 	"github.com/entropy-fabric/entropy/internal/rights"
 	"github.com/entropy-fabric/entropy/internal/sweep"
 )
@@ -54,7 +52,6 @@ type tableReader struct {
 	*Server
 	array   *entropy.Job
 	records rights.Records
-	retries []*entropy.Job // nil until a member needs them
 }
 
 // byMember returns a page in the order of the members. It reads only the members on that page.
@@ -98,32 +95,12 @@ func (t *tableReader) sorted(ctx context.Context, q service.TableQuery) (table s
 
 // appendMembers appends a row for each of the listed members.
 func (t *tableReader) appendMembers(ctx context.Context, rows []sweep.Member, listed []*entropy.Job) ([]sweep.Member, error) {
-	current, err := t.followRetries(ctx, listed)
-	if err != nil {
-		return nil, err
-	}
-	for i, j := range current {
-		if j != listed[i] { // retries are listed without their parameters
-			if j, err = t.conf.Service.Job(ctx, j.ID); err != nil {
-				return nil, err
-			}
-		}
-		row, err := sweep.Read(ctx, t.conf.Service, listed[i].Spec.Array.Index, j, shownJob(ctx, t.records, j), t.conf.Now())
+	for _, j := range listed {
+		row, err := sweep.Read(ctx, t.conf.Service, j.Spec.Array.Index, j, shownJob(ctx, t.records, j), t.conf.Now())
 		if err != nil {
 			return nil, err
 		}
 		rows = append(rows, row)
 	}
 	return rows, nil
-}
-
-// followRetries returns the job that stands for each member.
-func (t *tableReader) followRetries(ctx context.Context, members []*entropy.Job) (_ []*entropy.Job, err error) {
-	if t.retries == nil && t.array.Array.Retries != nil && slices.ContainsFunc(members, func(j *entropy.Job) bool { return j.State != entropy.Succeeded }) {
-		f := t.array.RetriesFilter()
-		f.OmitEnv = true
-		t.retries, err = pages.Collect(pages.Jobs(ctx, t.conf.Service.Jobs, f))
-		t.retries = onlyDescendants(ctx, t.retries)
-	}
-	return t.array.FollowRetries(members, t.retries), err
 }

@@ -1,5 +1,5 @@
-// Package jobref decides what a reference to a job means: which job a number or a name selects, and which retries an
-// array includes. The control plane applies these rules for all clients.
+// Package jobref decides what a reference to a job means: which job a number or a name selects, and which run a
+// member of an array means. The control plane applies these rules for all clients.
 package jobref
 
 import (
@@ -20,7 +20,7 @@ var (
 	namedMember = lazyregexp.New(`^(.+)(\.[0-9]+)$`)
 )
 
-// IsGenerated reports whether ref is a complete generated ID, which always means itself.
+// IsGenerated reports whether ref is a complete generated ID, or that of an array with an index.
 func IsGenerated(ref string) bool { return generatedID().MatchString(ref) }
 
 // IsNumber reports whether ref has the form of a job number.

@@ -32,6 +32,9 @@ type Resolver struct {
 func (r Resolver) Resolve(ctx context.Context, ref jobs.Ref) (jobs.Resolved, error) {
 	l := &lookup{Resolver: r, unique: ref.Unique}
 	id, err := l.resolve(ctx, ref.Text)
+	if err == nil {
+		id, err = l.latestRun(ctx, ref.Text, id)
+	}
 	if err != nil {
 		return jobs.Resolved{}, err
 	}

@@ -1,14 +1,13 @@
 package jobref
 
 import (
-	"cmp"
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"slices"
-	"time"
+	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/pages"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 )
@@ -38,90 +37,27 @@ func RetryIDs(ctx context.Context, s reruns.Source, j *entropy.Job, states []ent
 	return ids, nil
 }
 
-// ChangeFunc applies an operation, such as cancel, to a job or to the original members of an array.
-type ChangeFunc func(context.Context, entropy.JobID, entropy.Operation) (*entropy.Job, error)
-
-// Change applies an operation to a job, or to an array and its retries. That a part has already finished is an error
-// only if all have. It is not atomic, but repeating it after an error completes it.
-func Change(ctx context.Context, s reruns.Source, id entropy.JobID, op entropy.Operation, do ChangeFunc) (*entropy.Job, error) {
-	changed, refusal := do(ctx, id, op)
-	if entropy.ErrorCode(refusal) != entropy.CodeConflict && (refusal != nil || changed.Array == nil) {
-		return changed, refusal
+// latestRun returns what a reference of the form ARRAY.INDEX means, given the ID of that member.
+func (l *lookup) latestRun(ctx context.Context, ref string, id entropy.JobID) (entropy.JobID, error) {
+	if jobs.OriginalFrom(ctx) || l.unique && ref == string(id) || ArrayName(string(id)) == "" || IsNumber(ref) && !strings.ContainsAny(ref, "._") {
+		return id, nil
 	}
-	array, err := s.Job(ctx, id)
-	if err == nil && array.Array == nil {
-		return changed, namingRetry(ctx, s, array, refusal)
+	member, err := l.Source.Job(ctx, id)
+	run := member
+	if err == nil {
+		run, err = reruns.FollowMember(ctx, l.Source, member)
 	}
-	if err != nil || array.Array.Retries == nil || refusal != nil && !array.State.Terminal() {
-		return changed, cmp.Or(err, refusal)
+	switch code := entropy.ErrorCode(err); {
+	case code == entropy.CodeNotFound || code == entropy.CodeForbidden: // an actor cannot read the retries of its children
+		return id, nil
+	case err != nil:
+		return "", err
+	case run != member && l.unique:
+		return "", entropy.Errorf(entropy.CodeConflict, "member %s was retried", ref).
+			WithHint("give %s for its first run, or %s for its latest", Of(member), Of(run))
+	case run != member:
+		l.note = strings.TrimPrefix(fmt.Sprintf("%s; member %s was retried; using its latest run, job %s", l.note, ref, Of(run)), "; ")
 	}
-	retries, err := RetryIDs(ctx, s, array, UnfinishedStates())
-	if err != nil {
-		return nil, err
-	}
-	if all := array.Array.Retries.Jobs; len(retries) == 0 && (refusal != nil || !array.StateWithRetries().Terminal() && array.State.Terminal()) {
-		retries = all[len(all)-1:] // so that canceling twice is harmless, and a retry that the caller cannot reach is reported
-	}
-	for _, retry := range retries {
-		switch _, err := do(ctx, retry, partOf(op, retry)); {
-		case err == nil:
-			refusal = nil
-		case entropy.ErrorCode(err) != entropy.CodeConflict:
-			return nil, err
-		}
-	}
-	if refusal != nil {
-		return nil, refusal
-	}
-	return s.Job(ctx, id)
-}
-
-// partOf derives the operation on one retry from that on its array, so that a repeated request changes it only once.
-func partOf(op entropy.Operation, retry entropy.JobID) entropy.Operation {
-	if op.ID != "" {
-		op.ID = fmt.Sprintf("retry-%.16x", sha256.Sum256([]byte(op.ID+" "+string(retry))))
-	}
-	return op
-}
-
-// namingRetry adds a member's unfinished retry, if it has one, to the refusal to change the member.
-func namingRetry(ctx context.Context, s reruns.Source, j *entropy.Job, refusal error) error {
-	if retry, err := reruns.FollowMember(ctx, s, j); err == nil && retry != j && !retry.State.Terminal() {
-		return entropy.Errorf(entropy.CodeConflict, "%s; its retry, job %s, is %s", entropy.AsError(refusal).Message, OfMember(ctx, s, retry), retry.State)
-	}
-	return refusal
-}
-
-// Wait is like [entropy.Service.Wait], but an array has ended only when its retries have ended too.
-func Wait(ctx context.Context, s entropy.Service, ids []entropy.JobID, limit time.Duration) (ended []*entropy.Job, _ error) {
-	deadline := time.Now().Add(limit)
-	originals, err := s.Wait(ctx, ids, limit)
-	if err != nil {
-		return nil, err
-	}
-	for _, j := range originals {
-		if j.Array != nil && j.State != entropy.Succeeded {
-			if j, err = awaitRetries(ctx, s, j.ID, deadline); err != nil {
-				return nil, err
-			}
-		}
-		if j.StateWithRetries().Terminal() {
-			ended = append(ended, j)
-		}
-	}
-	return ended, nil
-}
-
-// awaitRetries returns an array whose original members have ended, when its retries have too or at the deadline.
-func awaitRetries(ctx context.Context, s entropy.Service, id entropy.JobID, deadline time.Time) (*entropy.Job, error) {
-	for {
-		array, err := s.Job(ctx, id)
-		left := time.Until(deadline)
-		if err != nil || array.Array == nil || array.Array.Retries == nil || array.StateWithRetries().Terminal() || left <= 0 {
-			return array, err
-		}
-		if _, err := s.Wait(ctx, array.Array.Retries.Jobs, left); err != nil {
-			return nil, err
-		}
-	}
+	l.byID = run
+	return run.ID, nil
 }

@@ -161,6 +161,7 @@ func (x *Index) Follow(ctx context.Context, j *entropy.Job) (entropy.JobID, erro
 		runs, err := x.Runs(ctx, j)
 		return cmp.Or(Current(runs), j).ID, err
 	}
+	ctx = jobs.WithOriginal(ctx, true)
 	page, err := x.source.Jobs(ctx, entropy.JobFilter{Tenant: j.TenantName(), Array: j.OriginalArray(), Until: j.CreatedAt, Limit: 1, OmitEnv: true})
 	if err != nil || len(page.Jobs) == 0 { // j is the first array, or the first array was pruned
 		return j.ID, err

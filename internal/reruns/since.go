@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
@@ -17,7 +18,7 @@ func Since(ctx context.Context, source Source, j *entropy.Job, since time.Time) 
 		since = j.CreatedAt
 	}
 	f := entropy.JobFilter{OmitEnv: true, Fold: true, Name: j.Spec.Name, Tenant: j.TenantName(), Since: since}
-	later, err := pages.Collect(pages.Jobs(ctx, source.Jobs, f))
+	later, err := pages.Collect(pages.Jobs(jobs.WithOriginal(ctx, true), source.Jobs, f))
 	wanted := map[entropy.JobID]bool{j.ID: j.Array == nil || j.State == entropy.Succeeded} // for each run, whether to return its retries
 	for _, run := range slices.Backward(later) {
 		id := SubmittedAs(run)

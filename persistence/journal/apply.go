@@ -164,7 +164,8 @@ func checkUpdated(found bool, err error, n *netChange) error {
 
 func (t *tx) addJob(no int64, r *jobRow) {
 	t.w.jobs.add(no, r.id, int64(r.version), r.state, r.held, r.excluded, r.retried, r.blocked, int64(r.priority), r.name, r.queue, r.tenant, r.handler,
-		r.demand, r.created, r.eligible.value(), r.wake.value(), r.finished.value(), r.duration, r.member, r.principal, r.retryOf, r.title, r.search, r.group)
+		r.demand, r.created, r.eligible.value(), r.wake.value(), r.finished.value(), r.duration, r.member, r.principal, r.retryOf, r.title, r.search, r.group,
+		r.dir)
 	t.w.specs.add(no, r.spec)
 	t.w.addNumber(r.number, no)
 	for k, v := range r.labels {

@@ -43,6 +43,7 @@ func TestBackfillSkipsDamage(t *testing.T) {
 			w, err := openWriter(bg, &j.cfg) // Open would check all pages of so small a file
 			noError(t, err)
 			noError(t, w.backfill(bg, j.path, slog.New(slog.NewTextHandler(&log, nil))))
+			noError(t, w.backfillDirs(bg, j.path))
 			noError(t, w.close())
 			r, err := newReader(bg, j.path)
 			noError(t, err)

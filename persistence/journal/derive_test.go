@@ -22,8 +22,11 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// toFormat12 undoes format 13.
-const toFormat12 = `DROP INDEX job_group; ALTER TABLE job DROP grp; DELETE FROM job_block WHERE field = 8; PRAGMA user_version=12;`
+// toFormat13 undoes the schema of format 14.
+const toFormat13 = `ALTER TABLE job DROP dir; PRAGMA user_version=13;`
+
+// toFormat12 also undoes format 13.
+const toFormat12 = toFormat13 + `DROP INDEX job_group; ALTER TABLE job DROP grp; DELETE FROM job_block WHERE field = 8; PRAGMA user_version=12;`
 
 // toFormat11 also undoes format 12, in a journal from which no job was pruned.
 const toFormat11 = toFormat12 + `
@@ -282,7 +285,7 @@ func checkBackfillResumes(t *testing.T, meanwhile func(path string)) {
 func TestVerifyChecksRows(t *testing.T) {
 	t.Parallel()
 	for _, damage := range []string{"UPDATE job SET search = ''", "DELETE FROM job_block WHERE field = 2", "UPDATE array_row SET finished_ms = 0",
-		"UPDATE job SET grp = 'x'", "DELETE FROM job_block WHERE field = 8"} {
+		"UPDATE job SET grp = 'x'", "UPDATE job SET dir = '/x/'", "DELETE FROM job_block WHERE field = 8"} {
 		j := open(t, Config{unsafe: true})
 		runArray(t, j, "array", 2)
 		raw(t, j.path, damage)

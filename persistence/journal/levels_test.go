@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -39,7 +40,7 @@ func TestFeatureLabelsAreMigrated(t *testing.T) {
 	}
 	path := filepath.Join(t.TempDir(), "journal.db")
 	j := open(t, Config{Path: path})
-	toFormat13 := []string{"PRAGMA user_version=13"}
+	downgrade := []string{toFormat13}
 	for i, c := range cases {
 		c.spec.Command = []string{"true"}
 		k := newTracker(fmt.Sprint("j", i))
@@ -54,10 +55,10 @@ func TestFeatureLabelsAreMigrated(t *testing.T) {
 			old.Require[label] = "yes"
 		}
 		text, _ := json.Marshal(old)
-		toFormat13 = append(toFormat13, fmt.Sprintf("UPDATE job SET demand='%s' WHERE id='j%d'", text, i))
+		downgrade = append(downgrade, fmt.Sprintf("UPDATE job SET demand='%s' WHERE id='j%d'", text, i))
 	}
 	j.Close()
-	raw(t, path, toFormat13...)
+	raw(t, path, downgrade...)
 	verify := func(when string) {
 		t.Helper()
 		if r, err := VerifyFile(bg, path); err != nil || !r.OK() {
@@ -80,7 +81,7 @@ func TestFeatureLabelsAreMigrated(t *testing.T) {
 	}
 	verify("after")
 
-	raw(t, path, append(toFormat13, `UPDATE job_spec SET spec='{"comm' WHERE ordinal=(SELECT ordinal FROM job WHERE id='j1')`,
+	raw(t, path, append(downgrade, `UPDATE job_spec SET spec='{"comm' WHERE ordinal=(SELECT ordinal FROM job WHERE id='j1')`,
 		`UPDATE job SET demand='{"require":{"secrets":"yes' WHERE id='j0'`)...)
 	c, err := connect(path, modeCreate, synchronous)
 	if err != nil {
@@ -92,5 +93,42 @@ func TestFeatureLabelsAreMigrated(t *testing.T) {
 	}
 	if n, err := c.number(bg, `SELECT count(*) FROM job WHERE instr(demand, ?)`, driver.Value(`"secrets"`)); n != 1 || err != nil {
 		t.Errorf("%d jobs still need the label: %v", n, err)
+	}
+}
+
+func TestDirectoriesAreMigrated(t *testing.T) {
+	dir := entropy.Directory{Path: "/home/ann/lab"}
+	specs := map[string]entropy.JobSpec{
+		"scratch": {Command: []string{"true"}},
+		"cwd":     {Command: []string{"true"}, Cwd: "/home/ann/lab/"},
+		"other":   {Command: []string{"true"}, Cwd: "/home/ann/lab2"},
+		"here":    {Command: []string{"true"}, Here: &jobs.Here{Dir: dir}},
+		"below":   {Command: []string{"sh", "-c", jobs.ChangeDirectory, "train", "true"}, Here: &jobs.Here{Dir: dir}},
+		"batch":   {Command: []string{"true"}, Batch: &jobs.Batch{Dir: dir, Output: "out"}},
+	}
+	path := filepath.Join(t.TempDir(), "journal.db")
+	j := open(t, Config{Path: path})
+	for id, spec := range specs {
+		must(t, j, newTracker(id).submit(t, spec))
+	}
+	j.Close()
+	raw(t, path, toFormat13)
+	j = open(t, Config{Path: path})
+	for dir, want := range map[string]string{"/": "batch below cwd here other", "/home/ann/lab": "batch below cwd here", "/home/ann/lab/train/": "below", "/home/an": ""} {
+		f := entropy.JobFilter{Dir: dir}
+		page, err := j.Jobs(bg, f)
+		var ids []string
+		for _, job := range page.Jobs {
+			if f.Selects(job) {
+				ids = append(ids, string(job.ID))
+			}
+		}
+		if slices.Sort(ids); err != nil || strings.Join(ids, " ") != want || len(ids) != len(page.Jobs) {
+			t.Errorf("%s has %v of %d jobs, %v; want %s", dir, ids, len(page.Jobs), err, want)
+		}
+	}
+	j.Close()
+	if r, err := VerifyFile(bg, path); err != nil || !r.OK() {
+		t.Errorf("%v\n%s", err, r.String())
 	}
 }

@@ -73,6 +73,9 @@ func openRest(ctx context.Context, w *writer, cfg *Config) (r *Reader, k *checkp
 	if err = w.recover(ctx, r.clusterID); err == nil {
 		err = w.backfill(ctx, cfg.Path, cfg.Logger)
 	}
+	if err == nil {
+		err = w.backfillDirs(ctx, cfg.Path)
+	}
 	if r.backfilled = true; err == nil {
 		err = w.newEpoch(ctx, w.made)
 	}

@@ -29,7 +29,7 @@ type jobRow struct {
 // fixedColumns are the columns of a job that only an edit can change.
 type fixedColumns struct {
 	name, queue, tenant, handler string
-	demand                       string
+	demand, dir                  string
 	created                      int64
 	number                       uint64
 	spec                         string
@@ -119,7 +119,7 @@ func (r *jobRow) addSpec(j *entropy.Job, shared *sharedSpec) error {
 	}
 	r.name, r.queue, r.tenant, r.handler = j.Spec.Name, j.QueueName(), j.TenantName(), j.Spec.Handler
 	r.created, r.spec, r.labels = j.CreatedAt.UnixMilli(), string(spec), j.Spec.Labels
-	r.links, r.number, r.group = linksOf(j), j.Number, groupOf(j)
+	r.links, r.number, r.group, r.dir = linksOf(j), j.Number, groupOf(j), j.SubmittedDir()
 	r.member, r.principal, r.retryOf, r.title, r.search = j.Spec.Array != nil, j.Principal, string(j.Spec.RetryOf), titleOf(&j.Spec), searchColumn(&j.Spec)
 	return nil
 }

@@ -151,6 +151,9 @@ func filterQuery(f *entropy.JobFilter) query {
 	if f.User != "" {
 		q.and("? IN (j.principal, "+fieldSQL[byUser]+")", f.User)
 	}
+	if f.Dir != "" {
+		q.and("instr(j.dir, ?) = 1", strings.TrimRight(f.Dir, "/")+"/")
+	}
 	q.addWords(f.Search)
 	return q
 }
@@ -168,7 +171,7 @@ var errNotBackfilled = entropy.Errorf(entropy.CodeInvalid, "this query requires 
 
 // plan prepares a filter. It converts the filter's times to bounds of the ordinal.
 func (r *Reader) plan(ctx context.Context, c *conn, f *entropy.JobFilter) (p plan, err error) {
-	if !r.backfilled && (f.User != "" || f.Search != "") {
+	if !r.backfilled && (f.User != "" || f.Search != "") || r.format < levelsFormat && f.Dir != "" {
 		return p, errNotBackfilled
 	}
 	p = plan{f: f, base: filterQuery(f), backfilled: r.backfilled}

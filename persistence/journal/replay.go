@@ -229,7 +229,7 @@ func (v *verifier) compareJob(p *replay) error {
 	if err := v.compareNumber(p, want.number); err != nil {
 		return err
 	}
-	return cmp.Or(v.compareListing(p), v.compareLease(p))
+	return cmp.Or(v.compareListing(p), v.compareLease(p), v.compareDir(p, want.dir))
 }
 
 func (v *verifier) compareLabels(p *replay, labels map[string]string) error {

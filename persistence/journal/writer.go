@@ -63,7 +63,7 @@ func (w *writer) prepareStatements() (err error) {
 	many(&w.entityRows, "entity", "no", "name")
 	many(&w.events, "event", "seq", "entity", "version", "type", "body", "crc")
 	many(&w.jobs, "job", "ordinal", "id", "version", "state", "held", "excluded", "retried", "blocked", "priority", "name", "queue", "tenant", "handler",
-		"demand", "created_ms", "eligible_ms", "wake_ms", "finished_ms", "duration_ms", "member", "principal", "retry_of", "title", "search", "grp")
+		"demand", "created_ms", "eligible_ms", "wake_ms", "finished_ms", "duration_ms", "member", "principal", "retry_of", "title", "search", "grp", "dir")
 	many(&w.blocks, "job_block", "field", "member", "value", "block")
 	many(&w.storageChanges, "storage_change", "tenant", "entity")
 	one(&w.usage, addUsageSQL())

@@ -50,6 +50,11 @@ func (dir *Directory) retriedMembers(ctx context.Context, whole *entropy.Job) ([
 	if whole.Array == nil || whole.Array.States[entropy.Failed]+whole.Array.States[entropy.Canceled] == 0 {
 		return nil, nil, nil
 	}
+	return dir.replacedMembers(ctx, whole)
+}
+
+// replacedMembers is like retriedMembers, but does not need the array's counts.
+func (dir *Directory) replacedMembers(ctx context.Context, whole *entropy.Job) ([]Member, []*entropy.Job, error) {
 	retries, err := dir.runs(ctx, whole.RetriesFilter())
 	if retries = append(retries, dir.planned[whole.OriginalArray()]...); err != nil || len(retries) == 0 {
 		return nil, nil, err

@@ -13,7 +13,7 @@ from .changes import fetch
 from .download import CONCURRENCY
 from .ends import Ends
 from .errors import Conflict
-from .job import Expected, Job
+from .job import FRESH, Expected, Job
 from .logs import WAIT
 from .stopped import StopCheck
 from .values import Duration, seconds
@@ -29,14 +29,36 @@ BATCH = 1000  # jobs of one call
 log = logging.getLogger("entropy_fabric")
 
 
+def index_of(member: Job) -> int:
+    """Returns the index of a member that was just submitted, or listed by its array."""
+    array = member._info.get("spec", {}).get("array")
+    return int(array.get("index", 0) if array else member.id.rpartition(".")[2])
+
+
 class JobArray(Sequence[Job]):
     """Jobs submitted together, in the order of their items. The array has its own ID,
-    which ``after`` and the command line accept to refer to all of them."""
+    which ``after`` and the command line accept to refer to all of them. A member that was
+    retried means its latest run."""
 
     def __init__(self, client: "Client", id: str, jobs: Sequence[Job]) -> None:
         """Used by the client; call ``Client.map`` or ``Client.array`` instead."""
         self.id, self._client, self._jobs = id, client, list(jobs)
-        self._indexes = [job.id.rpartition(".")[2] for job in self._jobs]
+        self._indexes = [str(index_of(job)) for job in self._jobs]
+        self._whole, self._retries = Job(client, {"id": id}), None  # the retries that _jobs includes
+        self._heard = time.monotonic()
+
+    def _latest(self, heard: bool = False) -> List[Job]:
+        """Returns the latest run of each member. ``heard`` says that the array's record is up to date."""
+        if not self._jobs:
+            return self._jobs
+        retries = (self._whole if heard or self._whole._final() else self._whole.refresh())._info["array"].get("retries")
+        if retries != self._retries:
+            runs = {str(index_of(run)): run for run in self._client.jobs(array=self.id)}
+            for i, (index, old) in enumerate(zip(self._indexes, self._jobs)):
+                if runs.get(index, old) != old:
+                    self._jobs[i], runs[index].item = runs[index], old.item
+        self._retries, self._heard = retries, time.monotonic()
+        return self._jobs
 
     @overload
     def __getitem__(self, i: int) -> Job: ...
@@ -45,7 +67,14 @@ class JobArray(Sequence[Job]):
     def __getitem__(self, i: slice) -> List[Job]: ...
 
     def __getitem__(self, i: Union[int, slice]) -> Union[Job, List[Job]]:
-        return self._jobs[i]
+        return self._recent()[i]
+
+    def __iter__(self) -> Iterator[Job]:
+        return iter(list(self._recent()))
+
+    def _recent(self) -> List[Job]:
+        """Like ``_latest``, but may be a second old, as a job's properties are."""
+        return self._latest() if time.monotonic() - self._heard > FRESH else self._jobs
 
     def __len__(self) -> int:
         return len(self._jobs)
@@ -55,11 +84,8 @@ class JobArray(Sequence[Job]):
 
     def states(self) -> Dict[str, int]:
         """Returns how many of the jobs are in each state."""
-        if not self._jobs:
-            return {}
-        summary = Job(self._client, {"id": self.id}).refresh().info["array"]
-        followed = any(job.id.rpartition(".")[0] != self.id for job in self._jobs)
-        return dict(summary.get("retries", summary)["states"] if followed else summary["states"])
+        self._latest()
+        return dict(self._whole._info["array"]["states"]) if self._jobs else {}
 
     def expected(self) -> Optional[Expected]:
         """Returns the usual duration of a member and the expected end of all; None with too little history or after the end."""
@@ -68,15 +94,8 @@ class JobArray(Sequence[Job]):
     def wait(self, timeout: Optional[Duration] = None) -> "JobArray":
         """Waits until all jobs finish, successfully or not. Raises TimeoutError."""
         if self._jobs:
-            end = None if timeout is None else time.monotonic() + seconds(timeout)
-            whole = Job(self._client, {"id": self.id})
-            retries = [job for job in self._jobs if job.id.rpartition(".")[0] != self.id]  # see with_retries
-            if not retries:
-                whole.wait(timeout)
-                return self
-            whole._wait_for_end(timeout)  # without the warning that retries are left out
-            for job in retries:
-                job.wait(None if end is None else max(0, end - time.monotonic()))
+            self._whole.wait(timeout)
+            self._latest(heard=True)
         return self
 
     def result(self, timeout: Optional[Duration] = None) -> List[Any]:
@@ -86,10 +105,10 @@ class JobArray(Sequence[Job]):
         return [job.result() for job in self._jobs]
 
     def download(self, directory: "str | os.PathLike[str]", names: Optional[Iterable[str]] = None) -> List[Path]:
-        """Downloads each job's artifacts into a subdirectory named after its index. They come from
-        its retry if it has one, and a warning is logged if results are missing."""
+        """Downloads each job's artifacts into a subdirectory named after its index. A warning is
+        logged if results are missing."""
         names = None if names is None else [names] if isinstance(names, str) else list(names)
-        jobs = self.with_retries()
+        jobs = self._latest()
         missing = [index for index, job in zip(self._indexes, jobs) if job.state != "succeeded"]
         if missing:
             log.warning("the results of %d of %d members of array %s are missing: %s", len(missing), len(jobs), self.id, ", ".join(missing[:10]))
@@ -108,29 +127,18 @@ class JobArray(Sequence[Job]):
         return paths
 
     def fetch(self, directory: "str | os.PathLike[str] | None" = None) -> List[Path]:
-        """Like ``Job.fetch``, for all members or their retries. Files arrive where the program wrote them."""
-        return fetch(self._client, Job(self._client, {"id": self.id}), list(self.with_retries()), directory, self._indexes)
+        """Like ``Job.fetch``, for all members. Files arrive where the program wrote them."""
+        return fetch(self._client, Job(self._client, {"id": self.id}), list(self._latest()), directory, self._indexes)
 
     def with_retries(self) -> "JobArray":
-        """Returns the array with each job that did not succeed replaced by its retry, if it has one."""
-        whole = Job(self._client, {"id": self.id}).refresh().info if self._jobs else {}
-        if not whole.get("array", {}).get("retries"):
-            return self
-        # The second listing has the order of the first, with retries in place of their members. A large array may grow in between.
-        query = {"array": self.id, "omit_env": "true"}
-        members, current = (list(self._client._listed(q))[::-1] for q in (query, {**query, "retries": "true"}))
-        runs = {member.id.rpartition(".")[2]: run for member, run in zip(members, current)}
-        jobs = [job if runs.get(index, job) == job else runs[index] for index, job in zip(self._indexes, self._jobs)]
-        for job, old in zip(jobs, self._jobs):
-            job.item = old.item
-        followed = JobArray(self._client, self.id, jobs)
-        followed._indexes = self._indexes
-        return followed
+        """Returns the array itself, which always includes the retries of its members."""
+        self._latest()
+        return self
 
     def cancel(self, reason: str = "") -> "JobArray":
-        """Requests cancellation of all unfinished jobs, and of their retries."""
+        """Requests cancellation of all unfinished jobs."""
         if self._jobs:
-            self._client._change_with_retries(self.id, "cancel", reason)
+            self._client.change(self.id, "cancel", reason)
         return self
 
     def edit(self, command: Optional[List[Any]] = None, **changes: Any) -> "JobArray":
@@ -140,15 +148,15 @@ class JobArray(Sequence[Job]):
         return self
 
     def hold(self, reason: str = "") -> "JobArray":
-        """Keeps all unfinished jobs and their retries from being started until ``release``."""
+        """Keeps all unfinished jobs from being started until ``release``."""
         if self._jobs:
-            self._client._change_with_retries(self.id, "hold", reason)
+            self._client.change(self.id, "hold", reason)
         return self
 
     def release(self, reason: str = "") -> "JobArray":
-        """Releases all held jobs and retries."""
+        """Releases all held jobs."""
         if self._jobs:
-            self._client._change_with_retries(self.id, "release", reason)
+            self._client.change(self.id, "release", reason)
         return self
 
     def retry(self, reason: str = "", **changes: Any) -> "JobArray":
@@ -156,8 +164,9 @@ class JobArray(Sequence[Job]):
         Keywords such as ``mem`` and ``project`` change them."""
         items = {index: job.item for index, job in zip(self._indexes, self._jobs)}
         again = self._client.array(self._client.retry(self.id, reason, **changes))
-        for job in again:
-            job.item = items.get(job.id.rpartition(".")[2])
+        for index, job in zip(again._indexes, again._jobs):
+            job.item = items.get(index)
+        self._heard = float("-inf")
         return again
 
 

@@ -16,7 +16,6 @@ from .edit import edit
 from .errors import EntropyError, JobCanceled, JobFailed, NotFound, OutputCut, OutputCutWarning, Unavailable
 from .files import File
 from .notes import log_notes
-from .retried import warn_if_retried
 from .stopped import warn_if_stopped
 from .transport import FIRST_CONTACT, PAUSES, route
 from .values import Duration, read_time, seconds
@@ -132,8 +131,12 @@ class Job:
         """Whether it is known to have ended."""
         return self._info.get("state") in ENDS
 
+    def _final(self) -> bool:
+        """Whether its state can no longer change. A retry revives an array that did not succeed."""
+        return self._info["state"] == "succeeded" if self._info.get("array") else self._over()
+
     def _says(self, key: str) -> Any:
-        if not self._over() and time.monotonic() - self._heard > FRESH:
+        if not self._final() and time.monotonic() - self._heard > FRESH:
             self.refresh()
         return self._info.get(key)
 
@@ -258,15 +261,10 @@ class Job:
     def wait(self, timeout: Optional[Duration] = None) -> "Job":
         """Waits until the job finishes, successfully or not, and returns it. Raises TimeoutError
         if the timeout expires first. It keeps waiting while the control plane is unreachable."""
-        self._wait_for_end(timeout)
-        if self._info.get("array") and self._info["state"] != "succeeded":
-            warn_if_retried(self._client, self.id)
-        return self
-
-    def _wait_for_end(self, timeout: Optional[Duration]) -> None:
         limit = float("inf") if timeout is None else seconds(timeout)
         end = time.monotonic() + limit
-        while not self._over():
+        over = self._final()
+        while not over:
             left = max(0.0, end - time.monotonic())
             try:
                 over = self.poll(left, left)
@@ -278,6 +276,7 @@ class Job:
             if not over and time.monotonic() >= end:
                 raise TimeoutError("job %s is %s after %g s" % (self.id, self._info["state"], limit))
         log_notes(self._info)
+        return self
 
     def result(self, timeout: Optional[Duration] = None) -> Any:
         """Waits until the job finishes, and returns its standard output, or the return value of
@@ -415,7 +414,7 @@ class Job:
         mail.signal(self._client, self.id, signal)
 
     def _change(self, verb: str, reason: str) -> "Job":
-        return self.hear(self._client._change_with_retries(self.id, verb, reason))
+        return self.hear(self._client.change(self.id, verb, reason))
 
     def retry(self, reason: str = "", **changes: Any) -> "Job":
         """Submits a copy of this finished job, and returns the new job. Keywords such as ``mem``

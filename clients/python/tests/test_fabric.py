@@ -166,11 +166,13 @@ class TestMany(Case):
         again = sweep.retry()
         self.assertEqual([job.item for job in again], [4])
         self.assertEqual(again.wait(PATIENCE).states(), {"failed": 1})
-        with self.assertLogs("entropy_fabric", "WARNING") as logged:
-            self.assertRaises(JobFailed, sweep.result)
-            client.job(sweep.id).wait()
-            sweep.with_retries().wait(PATIENCE)
-        self.assertEqual(sum("with_retries()" in line for line in logged.output), 2)
+        self.assertEqual((sweep[1], sweep[1].item), (again[0], 4))
+        self.assertRaises(JobFailed, sweep.with_retries().result)
+        whole = client.job(sweep.id).wait()
+        last = again[0].retry()
+        self.assertEqual(whole.wait(PATIENCE).info["array"]["retries"]["jobs"], [last.id])
+        self.assertEqual([sweep.wait(PATIENCE)[1], client.array(sweep.id)[1], client.job(sweep.id + ".1")], [last] * 3)
+        self.assertEqual([job.id for job in client.jobs(array=sweep.id, state="failed", original=True)], [sweep.id + ".1"])
         with self.assertRaises(TimeoutError):
             list(as_completed([client.submit(["true"], hold=True)], 0.05))
 

@@ -160,6 +160,7 @@ func wanted(j *entropy.Job) bool {
 }
 
 func (n *Notifier) report(ctx context.Context, r dueReport) error {
+	ctx = jobs.WithOriginal(ctx, true) // a retry has its own notification
 	id := r.id
 	j, err := n.conf.Service.Job(ctx, id)
 	switch {

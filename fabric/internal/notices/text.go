@@ -38,6 +38,7 @@ func (n *Notifier) sendJob(ctx context.Context, t *executor.Task) (any, error) {
 	if err := t.Args(&args); err != nil {
 		return nil, err
 	}
+	ctx = jobs.WithOriginal(ctx, true) // a retry has its own notification
 	j, err := n.conf.Service.Job(ctx, args.Job)
 	if err != nil {
 		return nil, err

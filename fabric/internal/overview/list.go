@@ -16,7 +16,25 @@ import (
 
 // Jobs lists jobs sorted by number, name, state, owner or duration. A leading "-" reverses the order, and "" means
 // newest first. With collapse, an array is listed as one row if any of its members matches.
-func (o *Overview) Jobs(ctx context.Context, f entropy.JobFilter, order string, collapse bool) (entropy.JobPage, error) {
+func (o *Overview) Jobs(ctx context.Context, f entropy.JobFilter, order string, collapse bool) (page entropy.JobPage, err error) {
+	list := func(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error) {
+		return o.runs(ctx, f, order, collapse)
+	}
+	if collapse && f.Array == "" || o.conf.Latest == nil {
+		page, err = list(ctx, f)
+	} else {
+		page, err = o.conf.Latest(ctx, f, list)
+	}
+	for i, j := range page.Jobs {
+		if o.conf.Listed != nil && err == nil && j.Array == nil {
+			page.Jobs[i] = o.conf.Listed(ctx, j, i)
+		}
+	}
+	return page, err
+}
+
+// runs is like Jobs, but lists every run of a member.
+func (o *Overview) runs(ctx context.Context, f entropy.JobFilter, order string, collapse bool) (entropy.JobPage, error) {
 	key, descending := strings.CutPrefix(cmp.Or(order, "-number"), "-")
 	if !slices.Contains([]string{"number", "name", "state", "owner", "duration"}, key) {
 		return entropy.JobPage{}, entropy.Errorf(entropy.CodeInvalid, "cannot sort by %.40q", order).
@@ -77,9 +95,6 @@ func resume(q *journal.RowQuery, cursor string) bool {
 
 func (o *Overview) appendRow(ctx context.Context, jobs []*entropy.Job, row journal.Row) ([]*entropy.Job, error) {
 	if row.Array == "" {
-		if o.conf.Listed != nil {
-			row.Job = o.conf.Listed(ctx, row.Job, len(jobs))
-		}
 		return append(jobs, row.Job), nil
 	}
 	array, err := o.conf.Service.Job(ctx, row.Array)

@@ -25,6 +25,8 @@ type Config struct {
 	Kinds func() []service.Concern
 	// Listed returns j with data that is not in the journal, such as time estimates. n is the job's index in the list.
 	Listed func(ctx context.Context, j *entropy.Job, n int) *entropy.Job
+	// Latest returns a page of list in which each member of an array appears as its latest run.
+	Latest func(ctx context.Context, f entropy.JobFilter, list func(context.Context, entropy.JobFilter) (entropy.JobPage, error)) (entropy.JobPage, error)
 	File   string // stores the dismissed concerns
 	Now    func() time.Time
 }

@@ -13,3 +13,7 @@ WITH changed AS (
 )
 UPDATE job SET demand = iif(new = '{"require":{}}', '', replace(new, '{"require":{},', '{'))
 FROM changed WHERE changed.ordinal = job.ordinal AND new != old;
+
+-- The directory in which a job was submitted to start, followed by a slash, or ''; see Job.SubmittedDir.
+ALTER TABLE job ADD COLUMN dir TEXT NOT NULL DEFAULT '';
+INSERT OR REPLACE INTO meta(k, v) SELECT 'dirs_after', '0' WHERE EXISTS (SELECT 1 FROM job); -- see backfillDirs

@@ -43,7 +43,7 @@ export function ArrayOf({ j, m }: { j: Job; m: ArraySummary }) {
 }
 
 function Causes({ id, failed }: { id: string; failed: number }) {
-  const { data, error } = useData<ArrayFailures>(job(id, "/failures?retries=true"));
+  const { data, error } = useData<ArrayFailures>(job(id, "/failures"));
   if (!data) return error ? <Failure error={error} /> : failed ? <Loading /> : null;
   if (!data.causes?.length) return null;
   return <Section title="Failures by cause" aside={failed > 0 && <a href={jobsPage({ array: id, state: "failed", sort: "number" })}>All failed members</a>}>

@@ -4,7 +4,7 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { JobPage, ScheduleList, Status, WorkerList } from "./api.gen";
 import { address, may, who } from "./api";
-import { cancel, ended, stateOf, title, useMember, withRetries } from "./jobfacts";
+import { cancel, ended, stateOf, title, useMember } from "./jobfacts";
 import { tryNow, useData, usePulse } from "./live";
 import { nameOf } from "./names";
 import { useNeeds } from "./needs";
@@ -169,7 +169,7 @@ function Palette({ close }: { close: () => void }) {
     const timer = setTimeout(() => setLater(text.trim()), 120);
     return () => clearTimeout(timer);
   }, [text]);
-  const found = useData<JobPage>(later ? address("/v1/jobs", { search: later, limit: 7, collapse: true, retries: true }) : null, 30_000, true).data?.jobs?.map(withRetries) ?? [];
+  const found = useData<JobPage>(later ? address("/v1/jobs", { search: later, limit: 7, collapse: true }) : null, 30_000, true).data?.jobs ?? [];
   const member = useMember(later), jobs = member ? [member, ...found] : found;
   const workers = useData<WorkerList>("/v1/workers").data?.workers ?? [];
   const schedules = useData<ScheduleList>("/v1/schedules").data?.schedules ?? [];

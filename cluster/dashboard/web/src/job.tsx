@@ -5,7 +5,7 @@ import { ArrayOf } from "./array";
 import { Edit } from "./edit";
 import { Images, Results } from "./files";
 import { Top, useKeys } from "./frame";
-import { cancel, changeJob, ended, expected, hasStarted, lasted, lostOn, membersIn, owner, ownerFilter, stateOf, tallyText, title, took, withRetries } from "./jobfacts";
+import { cancel, changeJob, ended, expected, hasStarted, lasted, lostOn, membersIn, owner, ownerFilter, stateOf, tallyText, title, took } from "./jobfacts";
 import { useData, usePulse } from "./live";
 import { Log } from "./log";
 import { fileOf, nameOf, refOf, withNames } from "./names";
@@ -20,7 +20,7 @@ import { usualOf } from "./usual";
 import { ago, count, hm, hms, hour, ms, Plain, readable, size, span } from "./words";
 
 export function OneJob({ id, note }: { id: string; note?: string }) {
-  const { data, error } = useData<Job>(job(id), 10_000), j = data && withRetries(data);
+  const { data: j, error } = useData<Job>(job(id), 10_000);
   const x = useData<Explanation>(j && !j.array && !ended(j.state) ? job(id, "/explain") : null, 10_000).data;
   const series = useData<EntropySeries>(j?.name ? `/v1/entropy/series/${encodeURIComponent("jobs:" + j.name)}/attempt?optional=true` : null, 300_000).data;
   const submit = useSubmit();
@@ -47,7 +47,7 @@ export function OneJob({ id, note }: { id: string; note?: string }) {
           <span title={j.id}><CopyButton text={j.id} small="Copy ID" /></span>
           {note && <span class="wraps" role="note" style={{ flexBasis: "100%" }}>{labeled(note)}.</span>}
         </div>}>
-        <Mark of={x?.never ? "never" : stateOf(j)} /> {sentence(j, x, u)}{over && j.state !== "succeeded" && j.spec.array && <Retried id={j.id} array={j.spec.array.of} />}
+        <Mark of={x?.never ? "never" : stateOf(j)} /> {sentence(j, x, u)}{over && j.state !== "succeeded" && j.spec.array && <Retried id={j.id} />}
       </Top>
       <div class="btns acts">
         {over && !j.spec.named && !(many?.retries && j.state === "succeeded") && <Do first={j.state === "failed"} route="POST /v1/jobs/{id}/retry" run={() => attempt(async () => go(jobPage((await change<Job>(job(id, "/retry"), operation())).id)))}>{many && j.state !== "succeeded" ? `Retry ${count(membersIn(many, ["failed", "canceled"]), "member")}` : "Run again"}</Do>}
@@ -70,11 +70,9 @@ export function OneJob({ id, note }: { id: string; note?: string }) {
   );
 }
 
-/** Retried names the retry that stands for a member. The second list has the order of the first, with retries in place of their members. */
-function Retried({ id, array }: { id: string; array: string }) {
-  const query = { array, search: id, sort: "number", omit_env: true };
-  const members = useData<JobPage>(address("/v1/jobs", query)).data?.jobs, current = useData<JobPage>(address("/v1/jobs", { ...query, retries: true }), 10_000).data?.jobs;
-  const retry = current?.[members?.findIndex((m) => m.id === id) ?? -1];
+/** Retried names the latest run of a member, if that is another job. */
+function Retried({ id }: { id: string }) {
+  const retry = useData<{ job?: Job }>(address("/v1/resolve", { ref: id }), 10_000).data?.job;
   return retry && retry.id !== id ? <> It was retried as <a class="in-text" href={jobPage(retry.id)}>job {refOf(retry.spec.array ? { ...retry, number: null } : retry)}</a> ({stateOf(retry)}).</> : null;
 }
 

@@ -26,14 +26,8 @@ export const membersIn = (m: ArraySummary, states: string[]) => states.reduce((n
 /** stateOf is the state that a job is shown in, in every view. An array is held if all its unfinished members are. */
 export const stateOf = (j: Job) => (!ended(j.state) && (j.array ? j.array.held === membersIn(j.array, openStates) : j.held || (!!j.actor?.held_since && j.state !== "running")) ? "held" : j.state);
 
-/** withRetries is an array as it stands when its retried members have the states of their retries. */
-export function withRetries(j: Job): Job {
-  const r = j.array?.retries;
-  return r && j.array ? { ...j, state: r.state, finished_at: !ended(r.state) ? null : ms(r.finished_at) > ms(j.finished_at) ? r.finished_at! : j.finished_at, array: { ...j.array, states: r.states, held: r.held } } : j;
-}
-
 /** changeJob applies a verb to a job, or to an array and its retries. */
-export const changeJob = (j: Job, verb: string, body = {}) => change(job(j.id, `/${verb}?retries=true`), { ...operation(), ...body });
+export const changeJob = (j: Job, verb: string, body = {}) => change(job(j.id, `/${verb}`), { ...operation(), ...body });
 
 /** paramsOf formats the values of an array member, as in "lr=0.1 seed=3". */
 export function paramsOf(j: Job): string {

@@ -5,7 +5,7 @@ import { changesOf } from "./changes";
 import { asBody, Filter, filterOf, narrow, resolved, Views } from "./filter";
 import { Top, useKeys } from "./frame";
 import { asGroup, kindOf, type Listed, membersOf, wordOf } from "./groups";
-import { between, cancel, changeJob, ended, expected, lasted, membersIn, openStates, owner, ownerFilter, paramsOf, Progress, stateOf, tallyText, title, took, useMember, withRetries } from "./jobfacts";
+import { between, cancel, ended, expected, lasted, membersIn, openStates, owner, ownerFilter, paramsOf, Progress, stateOf, tallyText, title, took, useMember } from "./jobfacts";
 import { useData, usePulse } from "./live";
 import { ask, attempt, Beside, Empty, Failure, Guard, Loading, Mark, State, tell, usePhone, type Usual } from "./parts";
 import { go, jobPage, jobsPage, useRoute, workerPage } from "./route";
@@ -58,8 +58,8 @@ function useReasons(jobs: Job[]) {
 function List({ filter, sort, cursor }: { filter: string; sort: string; cursor: string }) {
   const [step, setStep] = useState(cursor ? sizes.length - 1 : 0), limit = sizes[step]!, phone = usePhone(), submit = useSubmit();
   const members = new URLSearchParams(filter).has("array"); // their variables hold their parameters
-  const { data, error, stale } = useData<JobPage>(`/v1/jobs?omit_env=${!members}&retries=true&${filter}&${new URLSearchParams({ collapse: "true", group: "true", sort, limit: String(limit), ...(cursor && { cursor }) })}`, 30_000, true);
-  const jobs: Listed[] = data?.jobs?.map((j) => asGroup(j, data) ?? withRetries(j)) ?? [], grows = !!data?.next && !stale && jobs.length === limit && step < sizes.length - 1;
+  const { data, error, stale } = useData<JobPage>(`/v1/jobs?omit_env=${!members}&${filter}&${new URLSearchParams({ collapse: "true", group: "true", sort, limit: String(limit), ...(cursor && { cursor }) })}`, 30_000, true);
+  const jobs: Listed[] = data?.jobs?.map((j) => asGroup(j, data) ?? j) ?? [], grows = !!data?.next && !stale && jobs.length === limit && step < sizes.length - 1;
   const [chosen, choose] = useState(new Set<string>()), [all, setAll] = useState(false), [at, move] = useState(-1), [top, setTop] = useState(0), box = useRef<HTMLDivElement>(null);
   useEffect(() => {
     const scrolled = () => {
@@ -133,9 +133,9 @@ function Row({ j, at, current, no, filter, x, usual, chosen, flip }: RowProps) {
 /** Members are the first members of an array that are in the states of the filter. */
 function Members({ array, filter }: { array: Job; filter: string }) {
   const q = new URLSearchParams(filter), state = q.getAll("state").join(), which = { array: array.id, sort: "number", ...(state && { state }), ...(q.has("held") && { held: "true" }) };
-  const { data, error } = useData<JobPage>(`/v1/jobs?retries=true&${new URLSearchParams({ ...which, limit: "20" })}`);
+  const { data, error } = useData<JobPage>(`/v1/jobs?${new URLSearchParams({ ...which, limit: "20" })}`);
   return <>
-    {data?.jobs?.map((m) => <Row key={m.id} j={m} no={array.number && m.spec.array?.of === array.id ? `${array.number}.${m.spec.array?.index}` : ""} filter={filter} />)}
+    {data?.jobs?.map((m) => <Row key={m.id} j={m} no={array.number ? `${array.number}.${m.spec.array?.index}` : ""} filter={filter} />)}
     {(!data || data.next) && <More href={data && jobsPage({ array: array.id, sort: "number", state: q.has("held") ? "held" : state })} error={error} />}
   </>;
 }
@@ -186,8 +186,7 @@ const bulk = (verb: string, v: Verb, which: Job[] | JobFilter) => attempt(async 
   if ((verb === "cancel" || n > 1) && !(await ask(`${v.does} ${jobs}?`, verb === "cancel" ? cost + named : `${jobs} will be ${v.done}.`, `${v.does} ${jobs}`, "Keep them"))) return;
   const { operation_id } = operation(), errors: string[] = [];
   let cursor: string | undefined, good = 0;
-  const retried = picked?.filter((j) => verb !== "retry" && j.array?.retries) ?? [], ids = picked?.filter((j) => !retried.includes(j)).map((j) => j.id);
-  for (const j of retried) await changeJob(j, verb).then(() => good++, (e: Error) => errors.push(e.message));
+  const ids = picked?.map((j) => j.id);
   for (let more = ids?.length !== 0; more; more = !!cursor) {
     const r: BulkReply = await change("/v1/bulk", { verb, ...(picked ? { ids } : { filter: { ...filter, cursor } }), operation: { operation_id } });
     for (const item of r.items ?? [])

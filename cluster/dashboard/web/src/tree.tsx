@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { Job, JobPage } from "./api.gen";
 import { address, change, job, operation, Problem } from "./api";
-import { stateOf, title, withRetries } from "./jobfacts";
+import { stateOf, title } from "./jobfacts";
 import { useData } from "./live";
 import { attempt, Do, Mark, Section } from "./parts";
 import { jobPage, jobsPage } from "./route";
@@ -54,7 +54,7 @@ function Child({ j }: { j: Job }) {
   const [open, setOpen] = useState(false);
   return (
     <li>
-      <a class="node" href={jobPage(j.id)}><Mark of={stateOf(withRetries(j))} />{title(j)} <span class="soft">{j.array ? `×${number(j.array.count)}` : stateOf(j)}</span></a>
+      <a class="node" href={jobPage(j.id)}><Mark of={stateOf(j)} />{title(j)} <span class="soft">{j.array ? `×${number(j.array.count)}` : stateOf(j)}</span></a>
       {j.spec.actor && !j.array && <button class="fold" aria-expanded={open} aria-label={`Children of ${title(j)}`} onClick={() => setOpen(!open)} />}
       {open && <Unfolded j={j} />}
     </li>

@@ -27,9 +27,8 @@ type Client interface {
 	jobs.TunnelService
 
 	ResolveJob(ctx context.Context, ref jobs.Ref) (jobs.Resolved, error)
-	WithRetries() entropy.Service
 
-	ArrayFailures(ctx context.Context, id entropy.JobID, retries bool) (service.ArrayFailures, error)
+	ArrayFailures(ctx context.Context, id entropy.JobID) (service.ArrayFailures, error)
 	ArrayTable(ctx context.Context, id entropy.JobID, q service.TableQuery) (service.ArrayTable, error)
 	Commands(ctx context.Context) ([]actions.CommandInfo, error)
 	Executors(ctx context.Context) ([]actions.ExecutorInfo, error)

@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/jobref"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // JobRef returns the shortest way to name a job on the command line: its number, or
@@ -28,13 +29,13 @@ func ExactJobRef(ctx context.Context, s Client, j *entropy.Job) string {
 	return ref
 }
 
-// ResolveJob returns the ID of the job or array that ref names; see [jobs.Ref]. A complete generated ID is returned
+// ResolveJob returns the ID of the job or array that ref names; see [jobs.Ref]. A generated ID without an index is returned
 // without asking the control plane.
 //
 // If nothing matches and ref could be an ID, it is returned unchanged, so that the caller's own request reports the
 // missing job. An ambiguous ref yields a CodeConflict error.
 func (a *App) ResolveJob(ctx context.Context, s Client, ref string) (entropy.JobID, error) {
-	if ref == "" || jobref.IsGenerated(ref) {
+	if ref == "" || jobref.IsGenerated(ref) && jobref.ArrayName(ref) == "" {
 		return entropy.JobID(ref), core.ValidateID("job ID", ref)
 	}
 	found, err := s.ResolveJob(ctx, jobs.Ref{Text: ref, Unique: a.uniqueNames, Optional: true})
@@ -77,7 +78,7 @@ func (a *App) ListByEntity(ctx context.Context, entity *string, list func() (int
 }
 
 // ResolveJobs is like [App.ResolveJob] for many jobs, and retries during an outage. The result has one ID for each ref.
-// To save requests, refs that look like custom IDs (set with --id) are looked up in batches.
+// To save requests, refs that look like custom IDs (set with --id) or IDs of members are looked up in batches.
 func (a *App) ResolveJobs(ctx context.Context, s Client, refs []string) ([]entropy.JobID, error) {
 	known := existingIDs(ctx, s, refs)
 	p := a.NewPatience(SendPatience)
@@ -104,29 +105,54 @@ func (a *App) ResolveJobsToDelete(ctx context.Context, s Client, refs []string) 
 	return strict.ResolveJobs(ctx, s, refs)
 }
 
-// existingIDs looks up the refs that look like custom job IDs, using one request per batch, and returns those that it
-// could confirm. It leaves out a whole batch if any ref in it is not an existing job's ID, or if the batch is too small
+// existingIDs looks up the refs that look like custom IDs or IDs of members, using one request per batch, and returns those
+// that mean themselves. It leaves out a whole batch if any ref in it is not an existing job's ID, or if the batch is too small
 // to be worth a request.
 func existingIDs(ctx context.Context, s Client, refs []string) map[string]entropy.JobID {
 	const smallestBatch = 8
 	var plain []entropy.JobID
 	for _, ref := range refs {
 		_, _, short := core.Shortened(ref)
-		if !short && !jobref.IsGenerated(ref) && !jobref.IsNumber(ref) && core.ValidateID("job ID", ref) == nil {
+		if core.ValidateID("job ID", ref) == nil && !jobref.IsNumber(ref) &&
+			(jobref.IsGenerated(ref) && jobref.ArrayName(ref) != "" || !jobref.IsGenerated(ref) && !short) {
 			plain = append(plain, entropy.JobID(ref))
 		}
 	}
-	known := make(map[string]entropy.JobID, len(refs))
+	known, isLatest := make(map[string]entropy.JobID, len(refs)), latestFailures(ctx, s)
 	for batch := range slices.Chunk(plain, entropy.MaxBatch) {
 		if len(batch) < smallestBatch {
 			continue
 		}
-		if _, err := s.Wait(ctx, batch, 0); err != nil { // Wait fails if any of the jobs does not exist
+		ended, err := s.Wait(ctx, batch, 0)
+		if err != nil { // Wait fails if any of the jobs does not exist
 			continue
 		}
 		for _, id := range batch {
 			known[string(id)] = id
 		}
+		for _, j := range ended {
+			if m := j.Spec.Array; m != nil && j.State != entropy.Succeeded && !isLatest(m.Of, j.ID) {
+				delete(known, string(j.ID))
+			}
+		}
 	}
 	return known
+}
+
+// latestFailures returns a function that reports whether an unsuccessful member is certainly its own latest run. It lists
+// each array once.
+func latestFailures(ctx context.Context, s Client) func(array, member entropy.JobID) bool {
+	listed := make(map[entropy.JobID]bool) // the arrays, and their latest runs that did not succeed
+	return func(array, member entropy.JobID) bool {
+		if !listed[array] {
+			listed[array] = true
+			f := entropy.JobFilter{Array: array, States: []entropy.State{entropy.Failed, entropy.Canceled}, OmitEnv: true}
+			for j, err := range pages.Jobs(ctx, s.Jobs, f) {
+				if err == nil {
+					listed[j.ID] = true
+				}
+			}
+		}
+		return listed[member]
+	}
 }

@@ -87,7 +87,7 @@ func TestResolveJob(t *testing.T) {
 func TestResolveJobsSavesRequests(t *testing.T) {
 	s := new(jobList)
 	refs := []string{generated, generated + ".3"}
-	for i := range entropy.MaxBatch {
+	for i := range entropy.MaxBatch - 1 {
 		refs = append(refs, fmt.Sprint("job-", i))
 	}
 	ids, err := new(cli.App).ResolveJobs(t.Context(), s, refs)

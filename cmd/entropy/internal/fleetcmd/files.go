@@ -165,7 +165,7 @@ func filesRemoveCommand(a *cli.App) *cobra.Command {
 func addRetries(ctx context.Context, client cli.Client, ids []entropy.JobID) (all []entropy.JobID, err error) {
 	for _, id := range ids {
 		var retries []entropy.JobID
-		j, err := client.Job(ctx, id)
+		j, err := client.Job(jobs.WithOriginal(ctx, true), id)
 		if err == nil && j.State.Terminal() {
 			retries, err = jobref.RetryIDs(ctx, client, j, nil)
 		}

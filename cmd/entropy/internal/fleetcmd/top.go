@@ -303,14 +303,14 @@ func (t *top) change(ctx context.Context, k string, j *entropy.Job) {
 	case "enter", "l":
 		t.openLog(ctx, j)
 	case "c":
-		ask("cancel", jobcmd.IncludingRetries(entropy.Service.Cancel))
+		ask("cancel", cli.Client.Cancel)
 	case "r":
 		ask("retry", cli.Client.Retry)
 	case "h":
 		if j.Held || j.Array != nil && j.Array.Held > 0 {
-			ask("release", jobcmd.IncludingRetries(entropy.Service.Release))
+			ask("release", cli.Client.Release)
 		} else {
-			ask("hold", jobcmd.IncludingRetries(entropy.Service.Hold))
+			ask("hold", cli.Client.Hold)
 		}
 	}
 }

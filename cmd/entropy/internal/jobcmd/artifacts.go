@@ -22,7 +22,7 @@ name only when it is complete and correct.
 
 If the job did not succeed, the files come from its latest attempt that produced any;
 --attempt selects another. Each member of an array gets a directory named after its
-index, with the files of its retry if it has one; a warning names the members whose results
+index, with the files of its latest run; a warning names the members whose results
 are missing. An interrupted download of a large file continues where it stopped.
 
 With several jobs, each gets a directory named after its ID, and each NAME is
@@ -32,8 +32,7 @@ func artifactsCommand(a *cli.App) *cobra.Command {
 	var which attemptFlags
 	attemptFlag := func(c *cobra.Command) *cobra.Command {
 		c.Flags().IntVar(&which.attempt, "attempt", 0, "use the files of the unsuccessful attempt with this `NUMBER`")
-		registerOriginal(c.Flags(), &which.original)
-		return c
+		return withOriginal(c)
 	}
 	ls := a.Command(attemptFlag(&cobra.Command{
 		Use:     "ls JOB",
@@ -55,10 +54,9 @@ func artifactsCommand(a *cli.App) *cobra.Command {
 	return a.Group(&cobra.Command{Use: "artifacts", Short: "List and download the files that jobs produced"}, ls, get)
 }
 
-// attemptFlags selects the attempt or retry whose files are used.
+// attemptFlags selects the attempt whose files are used.
 type attemptFlags struct {
-	attempt  int
-	original bool
+	attempt int
 }
 
 // jobFiles lists one job's artifacts.
@@ -90,19 +88,8 @@ func artifactsOf(j *entropy.Job, attempt int) (jobFiles, error) {
 	return l, err
 }
 
-// singleJobFiles returns the artifacts of a job that is not an array. For a retried array member it returns those of
-// the retry.
+// singleJobFiles returns the artifacts of a job that is not an array.
 func singleJobFiles(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, which attemptFlags) (jobFiles, error) {
-	if !which.original && which.attempt == 0 {
-		retry, err := reruns.FollowMember(ctx, service, j)
-		if err != nil {
-			return jobFiles{}, err
-		}
-		if retry != j {
-			a.Notef("job %s was retried; using the files of job %s (%s)", j.ID, retry.ID, retry.State)
-			j = retry
-		}
-	}
 	j, err := awaitArtifacts(ctx, a, service, j)
 	if err != nil {
 		return jobFiles{}, err
@@ -124,18 +111,15 @@ func listFiles(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 		return []jobFiles{l}, err
 	}
 	members, err := reruns.Members(ctx, service, j.ID)
+	if err == nil {
+		err = reruns.CheckLatest(ctx, j, members)
+	}
 	if err != nil {
 		return nil, err
 	}
-	current := members
-	if !which.original && attempt == 0 {
-		if current, err = reruns.FollowMembers(ctx, service, j, members); err != nil {
-			return nil, err
-		}
-	}
 	list := make([]jobFiles, len(members))
 	failed := 0
-	for i, m := range current {
+	for i, m := range members {
 		if m.State != entropy.Succeeded && m.Attempt > 0 || attempt != 0 { // job listings omit the attempt history
 			if m, err = service.Job(ctx, m.ID); err != nil {
 				return nil, err
@@ -147,7 +131,7 @@ func listFiles(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 		if list[i], err = artifactsOf(m, attempt); err != nil {
 			return nil, err
 		}
-		list[i].folder, list[i].retried = strconv.Itoa(members[i].Spec.Array.Index), m.ID != members[i].ID || m.Attempt > 1
+		list[i].folder, list[i].retried = strconv.Itoa(members[i].Spec.Array.Index), m.Spec.RetryOf != "" || m.Attempt > 1
 		list[i].late = checkArrived(ctx, service, m, attempt)
 		if list[i].attempt != 0 {
 			failed++
@@ -157,7 +141,7 @@ func listFiles(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 		a.Notef("%d of %d members did not succeed; using the files of their latest attempts", failed, len(members))
 	}
 	if attempt == 0 {
-		noteMissing(a, j, list, current)
+		noteMissing(a, j, list, members)
 	}
 	if first := j.OriginalArray(); first != j.ID {
 		a.Notef("job %s retries part of an array; all results are those of job %s", cli.JobRef(j), cli.RefOf(ctx, service, first))
@@ -286,8 +270,7 @@ func hasArtifact(ctx context.Context, service cli.Client, jobs []*entropy.Job, n
 	return slices.ContainsFunc(jobs, func(j *entropy.Job) bool {
 		if j.Array != nil {
 			members, err := reruns.Members(ctx, service, j.ID)
-			current, _ := reruns.FollowMembers(ctx, service, j, members) // the download reports errors
-			return err == nil && hasArtifact(ctx, service, append(members, current...), name)
+			return err == nil && hasArtifact(ctx, service, members, name)
 		}
 		return slices.ContainsFunc(j.Artifacts, isFile) ||
 			slices.ContainsFunc(j.Attempts, func(t entropy.Attempt) bool { return slices.ContainsFunc(t.Artifacts, isFile) })

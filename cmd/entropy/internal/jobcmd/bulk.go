@@ -113,19 +113,14 @@ func bulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, do bool) erro
 	}
 	p := a.NewPatience(cli.SendPatience)
 	r.Operation.ID = entropy.NewID()
-	filters, err := cli.Patiently(ctx, a, func() ([]entropy.JobFilter, error) { return selections(ctx, service, r) })
-	if err != nil {
-		return err
-	}
 	if !do {
-		return countSelected(ctx, a, service, r, filters)
+		return countSelected(ctx, a, service, r)
 	}
 	var first error
 	total, failed, actors := 0, 0, new(selectedActors)
 	noteActors := sync.OnceFunc(func() { actors.note(ctx, a, service, r) })
 	defer noteActors() // also after an error
-	for len(filters) > 0 {
-		r.Filter = filters[0]
+	for more := true; more; more = r.Filter.Cursor != "" {
 		var reply entropy.BulkReply
 		err := p.Do(ctx, func() (err error) {
 			reply, err = service.Bulk(ctx, *r)
@@ -154,9 +149,7 @@ func bulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, do bool) erro
 		if noteRetriedCopies(ctx, a, service, r, reply.Items); r.Dependents {
 			warnOfStaleDependents(ctx, a, service, reply.Items)
 		}
-		if filters[0].Cursor = reply.Next; reply.Next == "" {
-			filters = filters[1:]
-		}
+		r.Filter.Cursor = reply.Next
 	}
 	if noteActors(); failed > 1 {
 		a.Notef("could not %s %d of %d jobs; the first error:", r.Verb, failed, total)
@@ -169,15 +162,11 @@ func bulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, do bool) erro
 	return first
 }
 
-func countSelected(ctx context.Context, a *cli.App, service cli.Client, r *entropy.BulkRequest, filters []entropy.JobFilter) error {
+func countSelected(ctx context.Context, a *cli.App, service cli.Client, r *entropy.BulkRequest) error {
 	r.DryRun = true
-	reply := entropy.BulkReply{Items: []jobs.BulkItem{}}
-	for _, r.Filter = range filters {
-		part, err := cli.Patiently(ctx, a, func() (entropy.BulkReply, error) { return service.Bulk(ctx, *r) })
-		if err != nil {
-			return err
-		}
-		reply.Matched, reply.Items = reply.Matched+part.Matched, append(reply.Items, part.Items...)
+	reply, err := cli.Patiently(ctx, a, func() (entropy.BulkReply, error) { return service.Bulk(ctx, *r) })
+	if err != nil {
+		return err
 	}
 	actors := new(selectedActors)
 	defer actors.note(ctx, a, service, r)

@@ -43,7 +43,7 @@ func cancelCommand(a *cli.App) *cobra.Command {
 		var client cli.Client
 		defer func() { noteCanceledActors(ctx, a, client, actors) }()
 		cancel := func(service cli.Client, ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
-			j, err := IncludingRetries(entropy.Service.Cancel)(service, ctx, id, op)
+			j, err := service.Cancel(ctx, id, op)
 			if err == nil && j.Spec.Named != nil {
 				client, actors = service, append(actors, j)
 			}
@@ -60,7 +60,7 @@ func cancelCommand(a *cli.App) *cobra.Command {
 
 const retryLong = `Submit a new job with the specification of a finished one, and print the new job's ID.
 Retrying an array creates a new array of the members that have not succeeded, in the array or
-in an earlier retry. Other commands count those retries as part of the array.
+in an earlier retry. A member, such as 17.3, then means its latest run.
 
 Flags such as --mem and --here change the new jobs as in entropy edit, and arguments after
 "--" replace the command. Later retries keep the changes. --queue, --name and --label select jobs.
@@ -157,12 +157,12 @@ func warnOfRerun(ctx context.Context, a *cli.App, service cli.Client, index *rer
 	}
 	switch {
 	case err != nil || j.Array != nil || j.Spec.Named != nil: // the retry request itself reports errors, and skips array members that were already retried
-	case j.State == entropy.Succeeded && j.Spec.Array != nil:
+	case j.State == entropy.Succeeded && j.Spec.Array != nil && j.Spec.RetryOf == "":
 		a.Notef("warning: member %s has succeeded, so its array keeps that result, and the retry's is only under the new ID; "+
 			"to get all results in one array, submit it again", id)
 	case reruns.Unsuccessful(j):
 		runs, err := index.Runs(ctx, j)
-		if again := reruns.Current(runs); err == nil && !reruns.Unsuccessful(again) {
+		if again := reruns.Current(runs); err == nil && !reruns.Unsuccessful(again) && (j.OriginalArray() == "" || !again.State.Terminal()) {
 			a.Notef("warning: job %s has already been retried as job %s (%s); this runs it once more", cli.JobRef(j), cli.JobRef(again), again.State)
 		}
 	}

@@ -36,9 +36,6 @@ func editCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if old, err = unfinishedRetry(ctx, a, service, old); err != nil {
-			return err
-		}
 		r, err := f.Edit(ctx, a, old, args[1:])
 		if err != nil {
 			return err

@@ -18,7 +18,7 @@ func noteOldFiles(ctx context.Context, a *cli.App, service cli.Client, old *entr
 		return
 	}
 	if old.Array != nil {
-		if n := withRetries(old).Array.States[entropy.Succeeded]; n > 0 {
+		if n := old.Array.States[entropy.Succeeded]; n > 0 {
 			a.Notef("%s already succeeded with the old files, and will not run again", human.Count(int(n), "member"))
 		}
 	}
@@ -78,7 +78,7 @@ func noteInherited(ctx context.Context, a *cli.App, service cli.Client, j *entro
 		}
 		return
 	}
-	f := entropy.JobFilter{Array: j.ID, States: states, OmitEnv: true, Collapse: true, Limit: entropy.MaxBatch}
+	f := entropy.JobFilter{Array: j.ID, States: states, OmitEnv: true, Limit: entropy.MaxBatch}
 	for m, err := range pages.Jobs(ctx, service.Jobs, f) {
 		if err != nil || ran(m) {
 			a.Notef(text+"submit the array again, or clone job %s with --here and its --array or --param flags", cli.JobRef(j))

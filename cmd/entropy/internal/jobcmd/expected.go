@@ -81,9 +81,6 @@ func (w *waiter) noteExpected(ctx context.Context, id entropy.JobID) {
 	}
 	j, err := w.service.Job(ctx, id)
 	if err == nil && j.Array != nil && w.bar != nil {
-		if !w.original {
-			j = withRetries(j)
-		}
 		w.bar.say(fmt.Sprintf("job %s: %s", cli.JobRef(j), cli.Printable(Details(j, w.a.Now()))))
 		return
 	}

@@ -20,13 +20,12 @@ const (
 	shownMembers = 10 // for each cause
 )
 
-// failuresOf describes the failures of an array by cause, or returns "" if it has none. Unless original is set, j must
-// come from [withRetries].
-func failuresOf(ctx context.Context, a *cli.App, client cli.Client, j *entropy.Job, original bool) string {
+// failuresOf describes the failures of an array by cause, or returns "" if it has none.
+func failuresOf(ctx context.Context, a *cli.App, client cli.Client, j *entropy.Job) string {
 	if j.Array == nil || j.Array.States[entropy.Failed]+j.Array.Held == 0 {
 		return ""
 	}
-	f, err := client.ArrayFailures(ctx, j.ID, !original && j.Array.Retries != nil)
+	f, err := client.ArrayFailures(ctx, j.ID)
 	if err != nil {
 		a.Notef("cannot read the causes of the failures: %s", cli.Printable(entropy.AsError(err).Message))
 	}
@@ -69,7 +68,7 @@ func causeMembers(ctx context.Context, client cli.Client, c service.FailureCause
 	if values := paramsOf(&first.Spec); values != "" {
 		example += " (" + cli.Shorten(values, 120) + ")"
 	}
-	if example += ": " + diagnosis(first, jobref.OfMember(ctx, client, first)); c.Count == 1 {
+	if example += ": " + diagnosis(first, jobref.OfMember(ctx, client, first), jobs.OriginalFrom(ctx)); c.Count == 1 {
 		return []string{example}
 	}
 	all := "members " + strings.Join(indexes, ", ")

@@ -20,7 +20,7 @@ func holdCommand(a *cli.App) *cobra.Command {
 		Example: "  entropy hold --queue night --reason 'cooling is down' --yes"}
 	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "`TEXT` to record as the reason in the event log")
 	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
-		return changeJobs(ctx, a, args, r.Operation.Reason, IncludingRetries(entropy.Service.Hold), idAndState)
+		return changeJobs(ctx, a, args, r.Operation.Reason, cli.Client.Hold, idAndState)
 	})
 }
 
@@ -47,7 +47,7 @@ func releaseCommand(a *cli.App) *cobra.Command {
 		if *skip > 0 {
 			return changeJobs(ctx, a, args, "", skipMessage(*skip), idAndState)
 		}
-		return changeJobs(ctx, a, args, "", IncludingRetries(entropy.Service.Release), idAndState)
+		return changeJobs(ctx, a, args, "", cli.Client.Release, idAndState)
 	})
 }
 
@@ -66,9 +66,9 @@ func prioritizeCommand(a *cli.App) *cobra.Command {
 	}
 	c.PreRunE = read
 	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
-		set := func(s entropy.Service, ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
+		set := func(s cli.Client, ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
 			return s.Prioritize(ctx, id, r.Priority, op)
 		}
-		return changeJobs(ctx, a, args, "", IncludingRetries(set), func(j *entropy.Job) string { return string(j.ID) + "  priority " + strconv.Itoa(r.Priority) })
+		return changeJobs(ctx, a, args, "", set, func(j *entropy.Job) string { return string(j.ID) + "  priority " + strconv.Itoa(r.Priority) })
 	})
 }

@@ -30,10 +30,8 @@ func jobCommand(a *cli.App) *cobra.Command {
 			"last error, waiting and rejected messages, and timers." + cli.RefsHelp,
 		Args: cli.Argument(1, 1, "a job ID"),
 	}
-	var original bool
-	registerOriginal(c.Flags(), &original)
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		err := showJob(ctx, a, args[0], original)
+	return a.Command(withOriginal(c), func(ctx context.Context, args []string) error {
+		err := ShowJob(ctx, a, args[0])
 		if (args[0] == "ls" || args[0] == "list") && entropy.ErrorCode(err) == entropy.CodeNotFound {
 			return entropy.Errorf(entropy.CodeNotFound, "job %s not found", args[0]).WithHint("to list jobs, run: entropy jobs")
 		}
@@ -42,9 +40,7 @@ func jobCommand(a *cli.App) *cobra.Command {
 }
 
 // ShowJob prints the job that ref identifies, as entropy job does.
-func ShowJob(ctx context.Context, a *cli.App, ref string) error { return showJob(ctx, a, ref, false) }
-
-func showJob(ctx context.Context, a *cli.App, ref string, original bool) error {
+func ShowJob(ctx context.Context, a *cli.App, ref string) error {
 	service, err := a.Connect()
 	if err != nil {
 		return err
@@ -52,9 +48,6 @@ func showJob(ctx context.Context, a *cli.App, ref string, original bool) error {
 	j, err := cli.FindJob(ctx, a, service, ref)
 	if err != nil {
 		return err
-	}
-	if !original {
-		j = withRetries(j)
 	}
 	return a.One(j, func() error {
 		if err := drawJob(a, j); err != nil {
@@ -64,12 +57,9 @@ func showJob(ctx context.Context, a *cli.App, ref string, original bool) error {
 			return err
 		}
 		if cli.IsTerminal(a.Stdout) { // a script that searches for a state must not match the members' output
-			if causes := failuresOf(ctx, a, service, j, original); causes != "" {
+			if causes := failuresOf(ctx, a, service, j); causes != "" {
 				return a.Printf("\n%s", causes)
 			}
-		}
-		if !original {
-			noteRetry(ctx, a, service, j)
 		}
 		return drawChildren(ctx, a, service, j)
 	})

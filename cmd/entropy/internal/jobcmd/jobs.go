@@ -17,13 +17,14 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 )
 
 type jobsFlags struct {
 	states, labels []string
 	array, since   string
 	parent, tree   string
-	quiet          bool
+	quiet, here    bool
 	filter         entropy.JobFilter
 	given          *pflag.FlagSet
 }
@@ -38,6 +39,7 @@ func (f *jobsFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.filter.Name, "name", "", "list only jobs with this `NAME`")
 	s.StringVar(&f.filter.Search, "search", "", "list only jobs with all these `WORDS` in their ID, name, command, handler, image, queue, tenant, "+
 		"labels (KEY=VALUE), dependencies' IDs or, while unfinished, worker; parameters and variables are not searched")
+	s.BoolVar(&f.here, "here", false, "list only jobs of --here, sbatch or --cwd that start in the current directory or below it")
 	s.StringVar(&f.array, "array", "", "list only the members of the array `JOB`")
 	s.StringVar(&f.parent, "parent", "", "list only the jobs that `JOB` submitted")
 	s.StringVar(&f.tree, "tree", "", "list only the descendants of the actor `JOB`, each below its parent")
@@ -50,12 +52,12 @@ func (f *jobsFlags) register(s *pflag.FlagSet) {
 const jobsLong = `List jobs, newest first.
 
 On a terminal, running work comes first, and an array with its retries is one row; --array
-lists its members and their parameters. In a pipe or as JSON, each member is a row.
+lists its members and their parameters. In a pipe or as JSON, each member is a row. A member
+that was retried appears as its latest run; --original also lists the earlier ones.
 
 --array with --table shows the results of a sweep: each member's parameters, state, duration
 and last line of output. If that line is a JSON object or has name=value pairs, its numbers
-become columns. The table has every member unless you give --limit, and a retry stands for
-the member that it repeats.`
+become columns. The table has every member unless you give --limit.`
 
 func jobsCommand(a *cli.App) *cobra.Command {
 	var f jobsFlags
@@ -66,6 +68,7 @@ func jobsCommand(a *cli.App) *cobra.Command {
 		Long:  jobsLong,
 		Example: `  entropy jobs --state running,lost
   entropy jobs --user alice --since 2h
+  entropy jobs --here --state failed
   entropy jobs --label team=vision -o jsonl
   entropy jobs --name train -q | entropy wait -
   entropy jobs --array sweep --sort -accuracy --limit 5
@@ -74,7 +77,7 @@ func jobsCommand(a *cli.App) *cobra.Command {
 	}
 	f.register(c.Flags())
 	t.register(c)
-	return a.Command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(withOriginal(c), func(ctx context.Context, _ []string) error {
 		switch table, err := t.resolve(a); {
 		case err != nil:
 			return err
@@ -96,7 +99,7 @@ func psCommand(a *cli.App) *cobra.Command {
 	}
 	f.register(c.Flags())
 	c.Flags().BoolVarP(&all, "all", "a", false, "list finished jobs too")
-	return a.Command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(withOriginal(c), func(ctx context.Context, _ []string) error {
 		if !all && len(f.states) == 0 {
 			for _, s := range entropy.States {
 				if !s.Terminal() {
@@ -121,6 +124,13 @@ func (f *jobsFlags) parse(a *cli.App) (err error) {
 	}
 	if f.filter.Labels, err = cli.KeyValues("label", f.labels); err != nil {
 		return err
+	}
+	if f.here {
+		dir, err := submit.CurrentDir()
+		if err != nil {
+			return err
+		}
+		f.filter.Dir = submit.WorkerPath(dir)
 	}
 	return cli.ReadPast("since", f.since, a.Now(), &f.filter.Since)
 }

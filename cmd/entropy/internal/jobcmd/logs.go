@@ -14,7 +14,7 @@ import (
 
 type logsFlags struct {
 	follow, stderr, raw bool
-	whole, original     bool
+	whole               bool
 	attempt, member     int
 	tail                int64
 	lines               *int // nil prints all lines
@@ -24,9 +24,9 @@ const logsLong = `Print the output of a job's latest attempt: its standard outpu
 and its standard error to standard error. The two streams are stored separately, so
 their lines are not interleaved in the original order. -n and --tail apply to each.
 
-For an array, the members' logs are printed in order, and each line starts with the
-member's index. A retried member has the output of its retry. For a multi-node job, each
-line starts with the member's rank, unless --member selects one.
+For an array, each line starts with the member's index, and comes from its latest run. The
+members are printed in order; -f follows all of them at once, including those that start later.
+For a multi-node job, each line starts with the member's rank, unless --member selects one.
 
 Each wake of a named actor is an attempt. Its recent ones are all printed, oldest first,
 unless you pass --attempt, -f, -n, --tail or --whole.
@@ -53,8 +53,7 @@ func logsCommand(a *cli.App) *cobra.Command {
 	s.Int64Var(&f.tail, "tail", 0, "print only the last `BYTES` bytes (for lines, use -n)")
 	s.BoolVar(&f.whole, "whole", false, "fail with exit code 5 if any of the output was cut, lost or pruned")
 	s.BoolVar(&f.raw, "raw", false, "do not escape control sequences on a terminal")
-	registerOriginal(s, &f.original)
-	return a.Command(c, func(ctx context.Context, args []string) error {
+	return a.Command(withOriginal(c), func(ctx context.Context, args []string) error {
 		if s.Changed("lines") {
 			f.lines = lines
 		}
@@ -96,9 +95,6 @@ func logs(ctx context.Context, a *cli.App, f logsFlags, ref string) error {
 			a.Notef("job %s failed before it started: %s", cli.JobRef(j), cli.Printable(j.Message))
 		}
 		p.warnIncomplete(ctx, j)
-		if !f.original {
-			noteRetry(ctx, a, service, j)
-		}
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"strconv"
 	"sync"
 
@@ -87,7 +88,7 @@ const maxMergedLine = 1 << 20
 
 // lineWriter buffers output into complete lines and adds a prefix to each.
 type lineWriter struct {
-	to     *mergedLines
+	to     io.Writer // gets whole lines
 	prefix string
 	rest   []byte
 }

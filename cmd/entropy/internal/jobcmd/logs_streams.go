@@ -4,15 +4,11 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"strconv"
 	"sync"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/reruns"
 )
 
 // logPrinter prints a job's output streams according to the flags of "entropy logs".
@@ -75,56 +71,6 @@ func (p *logPrinter) stream(ctx context.Context, a *cli.App, id entropy.JobID, n
 		return l.printMembers(ctx, q, of, f.follow, f.attempt == 0)
 	}
 	return err
-}
-
-// array prints the logs of an array's members in order, each line prefixed by the index.
-func (p *logPrinter) array(ctx context.Context, array *entropy.Job) error {
-	width := len(strconv.Itoa(array.Array.Last))
-	patience := p.a.NewPatience(cli.WatchPatience)
-	for next, last := 0, !p.flags.follow; ; {
-		var members, current []*entropy.Job
-		err := patience.Do(ctx, func() (err error) {
-			if !last { // a large array creates its members in batches, so list them until it ends
-				var ended []*entropy.Job
-				if ended, err = p.service.Wait(ctx, []entropy.JobID{array.ID}, time.Second); err != nil {
-					return err
-				}
-				last = len(ended) > 0
-			}
-			members, err = reruns.Members(ctx, p.service, array.ID)
-			if current = members; err == nil && !p.flags.original {
-				current, err = reruns.FollowMembers(ctx, p.service, array, members)
-			}
-			return err
-		})
-		for i, m := range members {
-			if index := m.Spec.Array.Index; err == nil && index >= next {
-				next, err = index+1, p.member(ctx, current[i], fmt.Sprintf("%*d| ", width, index))
-			}
-		}
-		if err != nil || last {
-			return err
-		}
-	}
-}
-
-// member prints the logs of one member of an array.
-func (p *logPrinter) member(ctx context.Context, m *entropy.Job, prefix string) error {
-	if m.Attempt < max(p.flags.attempt, 1) && (!p.flags.follow || p.flags.attempt > 0) {
-		return nil // this member has not reached the requested attempt yet
-	}
-	if m.FilesDeletedAt != nil {
-		p.a.Notef("the output of job %s was deleted", m.ID)
-		return nil
-	}
-	stdout := &lineWriter{to: &mergedLines{w: p.stdout}, prefix: prefix}
-	stderr := &lineWriter{to: &mergedLines{w: p.stderr}, prefix: prefix}
-	defer p.warnIncomplete(ctx, m)
-	defer stderr.end()
-	defer stdout.end()
-	one := *p
-	one.stdout, one.stderr = stdout, stderr
-	return one.job(ctx, m.ID)
 }
 
 // print writes one log, or only its last lines. If follow is set, it then waits for more output.

@@ -34,7 +34,6 @@ type notebook struct {
 	service  cli.Client
 	fetched  bool // a fetch prints the workers' warnings
 	attached bool // the user has seen all of the job's output, which includes those warnings
-	original bool // ignore the retries of arrays
 
 	differs differs.List
 	reruns  rerunWarning
@@ -76,13 +75,9 @@ func (b *notebook) add(ctx context.Context, j *entropy.Job) {
 		b.addNotes(ctx, j, cli.JobRef(j), false)
 		return
 	}
-	page, _ := b.service.Jobs(ctx, entropy.JobFilter{OmitEnv: true, Array: j.ID, Collapse: !b.original && j.Array.Retries != nil, Limit: sampledMembers(j)})
+	page, _ := b.service.Jobs(ctx, entropy.JobFilter{OmitEnv: true, Array: j.ID, Limit: sampledMembers(j)})
 	for _, m := range slices.Backward(page.Jobs) {
-		ref := cli.JobRef(m)
-		if of := m.Spec.Array; of != nil && of.Of == j.ID {
-			ref = cli.JobRef(j) + "." + strconv.Itoa(of.Index)
-		}
-		b.addNotes(ctx, m, ref, page.Next != "")
+		b.addNotes(ctx, m, cli.JobRef(j)+"."+strconv.Itoa(m.Spec.Array.Index), page.Next != "")
 	}
 }
 
@@ -131,16 +126,17 @@ func (b *notebook) missingInputs(ctx context.Context, j *entropy.Job) (notes []s
 		}
 		up, known := b.sources[d.Job]
 		if !known {
-			up, _ = b.service.Job(ctx, d.Job)
+			up, _ = b.service.Job(jobs.WithOriginal(ctx, true), d.Job)
 			b.sources[d.Job] = up
 		}
 		if up == nil || up.Array == nil {
 			continue
 		}
+		states := up.Array.States
 		if r := up.Array.Retries; r != nil && r.State.Terminal() && r.FinishedAt.Before(began) {
-			up = withRetries(up)
+			states = r.States
 		}
-		if n := up.Array.States[entropy.Failed] + up.Array.States[entropy.Canceled]; n > 0 {
+		if n := states[entropy.Failed] + states[entropy.Canceled]; n > 0 {
 			notes = append(notes, fmt.Sprintf("its input %s lacks the results of %d of the %d members of job %s, which did not succeed",
 				d.Into, n, up.Array.Count, cli.JobRef(up)))
 		}

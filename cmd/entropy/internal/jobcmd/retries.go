@@ -2,81 +2,37 @@ package jobcmd
 
 import (
 	"context"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/spf13/pflag"
+	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
-	"github.com/entropy-fabric/entropy/internal/jobref"
-	"github.com/entropy-fabric/entropy/internal/reruns"
 )
 
-// registerOriginal registers --original, which ignores the retries of array members.
-func registerOriginal(s *pflag.FlagSet, original *bool) {
-	s.BoolVar(original, "original", false, "use an array's original members, and ignore their retries")
+// withOriginal adds --original to a command, and passes it on in the command's context.
+func withOriginal(c *cobra.Command) *cobra.Command {
+	original := c.Flags().Bool("original", false, "use an array's original members instead of their latest runs")
+	c.PreRun = func(c *cobra.Command, _ []string) { c.SetContext(jobs.WithOriginal(c.Context(), *original)) }
+	return c
 }
 
-// withRetries returns a copy of the array j, with its state updated to reflect the retries of its members. It returns
-// any other job unchanged.
-func withRetries(j *entropy.Job) *entropy.Job {
-	if j.Array == nil || j.Array.Retries == nil {
-		return j
-	}
-	followed, summary, r := *j, *j.Array, j.Array.Retries
-	followed.State, followed.Array, summary.States, followed.Message = r.State, &summary, r.States, ""
-	if n := r.States[entropy.Failed] + r.States[entropy.Canceled]; j.Stopped {
-		followed.Message = j.Message
-	} else if n > 0 {
-		followed.Message = fmt.Sprintf("of %d members, %d did not succeed, counting their retries", summary.Count, n)
-	}
-	if summary.Held = max(summary.Held, r.Held); !r.State.Terminal() {
-		followed.FinishedAt = nil
-	} else if r.FinishedAt.After(value(j.FinishedAt)) {
-		followed.FinishedAt = &r.FinishedAt
-	}
-	return &followed
-}
-
-// unfinishedRetry returns the unfinished retry of an array member and says so. If there is none, it returns j.
-func unfinishedRetry(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) (*entropy.Job, error) {
-	retry, err := reruns.FollowMember(ctx, service, j)
-	if err != nil || retry == j || retry.State.Terminal() {
-		return j, err
-	}
-	a.Notef("job %s has ended; using its retry, job %s", jobref.OfMember(ctx, service, j), jobref.OfMember(ctx, service, retry))
-	return retry, nil
-}
-
-// noteRetry names the retry that supersedes an array member, if there is one. The note is optional, so errors are ignored.
-func noteRetry(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) {
-	if retry, err := reruns.FollowMember(ctx, service, j); err == nil && retry != j {
-		a.Notef("job %s was retried as job %s (%s)", j.ID, jobref.OfMember(ctx, service, retry), retry.State)
-	}
-}
-
-// SampleMember returns a member of an array, or its retry, in the first of the states that has one. It falls back to
-// the first member.
+// SampleMember returns a member of an array in the first of the states that has one. It falls back to the first member.
 func SampleMember(ctx context.Context, service cli.Client, array *entropy.Job, states ...entropy.State) (entropy.JobID, error) {
-	counts := withRetries(array).Array.States
-	i := slices.IndexFunc(states, func(s entropy.State) bool { return counts[s] > 0 })
-	filter := entropy.JobFilter{OmitEnv: true, Array: array.ID, Collapse: array.Array.Retries != nil, Limit: entropy.MaxBatch}
-	for more := i >= 0; more; more = filter.Cursor != "" {
-		filter.States = states[i : i+1]
-		page, err := service.Jobs(ctx, filter)
+	if i := slices.IndexFunc(states, func(s entropy.State) bool { return array.Array.States[s] > 0 }); i >= 0 {
+		page, err := service.Jobs(ctx, entropy.JobFilter{OmitEnv: true, Array: array.ID, States: states[i : i+1], Limit: entropy.MaxBatch})
 		if err != nil {
 			return "", err
 		}
 		if n := len(page.Jobs); n > 0 {
 			return page.Jobs[n-1].ID, nil
 		}
-		filter.Cursor = page.Next
 	}
 	return entropy.MemberID(array.ID, array.Array.First), nil
 }

@@ -45,7 +45,7 @@ func appendRows(ctx context.Context, service cli.Client, filter entropy.JobFilte
 		page, err := service.Jobs(ctx, filter)
 		for _, j := range page.Jobs {
 			if !slices.ContainsFunc(list.Jobs, func(listed *entropy.Job) bool { return listed.ID == j.ID }) {
-				list.Jobs = append(list.Jobs, withRetries(j))
+				list.Jobs = append(list.Jobs, j)
 			}
 		}
 		list.Next, filter.Cursor = page.Next, page.Next
@@ -66,7 +66,7 @@ func urgency(j *entropy.Job) int {
 	return 2
 }
 
-// drawRows prints a listing on a terminal. The members of one array are listed as they were submitted.
+// drawRows prints a listing on a terminal.
 func drawRows(ctx context.Context, a *cli.App, service cli.Client, filter entropy.JobFilter) (err error) {
 	var page entropy.JobPage
 	more, array := false, ""

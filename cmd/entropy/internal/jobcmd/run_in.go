@@ -7,7 +7,6 @@ import (
 	"errors"
 	"io"
 	"os"
-	"strings"
 	"syscall"
 	"time"
 
@@ -56,9 +55,6 @@ func runIn(ctx context.Context, a *cli.App, job string, tty bool, command []stri
 	} else if j.Array != nil {
 		return refuseArray(ctx, service, j.ID, job)
 	}
-	if j, err = unfinishedRetry(ctx, a, service, j); err != nil {
-		return err
-	}
 	conn, err := service.OpenTunnel(ctx, jobsapi.TunnelRequest{JobID: j.ID, Exec: x})
 	if err != nil {
 		return err
@@ -83,8 +79,7 @@ func refuseArray(ctx context.Context, service cli.Client, array entropy.JobID, r
 	case len(page.Jobs) == 0:
 		return cli.Usagef("%s is an array, and none of its members is running", ref)
 	}
-	member := strings.Replace(string(page.Jobs[0].ID), string(array), ref, 1)
-	return cli.Usagef("%s is an array", ref).WithHint("name a running member, such as %s", member)
+	return cli.Usagef("%s is an array", ref).WithHint("name a running member, such as %s.%d", ref, page.Jobs[0].Spec.Array.Index)
 }
 
 // relayExec relays the streams and signals of a command beside a job until it ends. Returning closes the tunnel, which

@@ -47,7 +47,7 @@ func (f *jobsFlags) checkForTable(a *cli.App) error {
 	if f.array == "" {
 		return cli.Usagef("--table, --sort and --output csv require --array")
 	}
-	for _, name := range []string{"state", "queue", "tenant", "user", "since", "name", "search", "parent", "tree", "label", "cursor", "quiet"} {
+	for _, name := range []string{"state", "queue", "tenant", "user", "since", "name", "search", "here", "parent", "tree", "label", "cursor", "quiet"} {
 		if f.given.Changed(name) {
 			return cli.Usagef("--%s cannot be combined with --table, --sort or --output csv", name)
 		}

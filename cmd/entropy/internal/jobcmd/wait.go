@@ -23,8 +23,7 @@ import (
 
 const waitLong = `Wait for jobs to finish, and print one line for each as it finishes. "-" reads jobs from
 standard input, one per line. If the control plane restarts, wait reconnects. For an
-array, it also waits for the retries of its members that have been submitted, and
-groups the failures by cause.
+array, it waits for the latest run of each member, and groups the failures by cause.
 
 Exit codes: 0 if all jobs succeeded, 7 if any failed or was canceled, 8 on timeout.
 It also exits with 7 if --max-failures holds an array that it waits for.
@@ -40,8 +39,7 @@ func waitCommand(a *cli.App) *cobra.Command {
 		Args:    cli.Argument(1, -1, "a job ID"),
 	}
 	cli.DurationVar(c.Flags(), &o.timeout, "timeout", 0, "stop waiting after `DURATION` and exit with 8 (default: no limit)")
-	registerOriginal(c.Flags(), &o.Original)
-	return a.Command(c, func(ctx context.Context, args []string) error {
+	return a.Command(withOriginal(c), func(ctx context.Context, args []string) error {
 		if err := cli.NotNegative(map[string]time.Duration{"timeout": o.timeout}); err != nil {
 			return err
 		}
@@ -55,10 +53,9 @@ func waitCommand(a *cli.App) *cobra.Command {
 
 // WaitOptions configures [WaitFor].
 type WaitOptions struct {
-	timeout  time.Duration // 0 means no limit
-	fetch    bool          // bring the files of the only job into the current directory
-	Quiet    bool          // print nothing to stdout
-	Original bool          // ignore the retries of arrays
+	timeout time.Duration // 0 means no limit
+	fetch   bool          // bring the files of the only job into the current directory
+	Quiet   bool          // print nothing to stdout
 
 	NoEstimate bool // do not print when the job should end
 }
@@ -77,14 +74,14 @@ const (
 // WaitFor waits until every job has ended. Its error carries the exit code.
 func WaitFor(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.JobID, o WaitOptions) (err error) {
 	unlimited := ctx
-	w := &waiter{a: a, service: service, quiet: o.Quiet, fetch: o.fetch, original: o.Original, patience: a.NewPatience(cli.SendPatience)}
+	w := &waiter{a: a, service: service, quiet: o.Quiet, fetch: o.fetch, original: jobs.OriginalFrom(ctx), patience: a.NewPatience(cli.SendPatience)}
 	if o.timeout > 0 {
 		w.deadline = a.Now().Add(o.timeout)
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, o.timeout+answerSlack)
 		defer cancel()
 	}
-	w.notes = &notebook{a: a, service: service, fetched: o.fetch, original: o.Original}
+	w.notes = &notebook{a: a, service: service, fetched: o.fetch}
 	defer w.notes.print()
 	bar := newTally(a, len(ids))
 	defer bar.clear()
@@ -161,7 +158,7 @@ func (w *waiter) round(ctx context.Context, open []entropy.JobID) ([]entropy.Job
 	if len(open) == 1 && w.estimateDue { // a short job ends in the first round, so no estimate is requested for it
 		limit = min(limit, time.Duration(w.rounds)*time.Second)
 	}
-	jobs, err := w.poll(ctx, batch, max(0, w.left(limit)))
+	jobs, err := w.service.Wait(ctx, batch, max(0, w.left(limit)))
 	if err != nil {
 		return open, w.patience.Failed(ctx, err)
 	}
@@ -181,13 +178,6 @@ func (w *waiter) round(ctx context.Context, open []entropy.JobID) ([]entropy.Job
 		}
 	}
 	return rest, ctx.Err()
-}
-
-func (w *waiter) poll(ctx context.Context, ids []entropy.JobID, limit time.Duration) ([]*entropy.Job, error) {
-	if w.original {
-		return w.service.Wait(ctx, ids, limit)
-	}
-	return w.service.WithRetries().Wait(ctx, ids, limit)
 }
 
 // inOrder is used when an actor waits for several jobs. It prints them in the order in which the journal recorded their
@@ -211,19 +201,16 @@ func (w *waiter) inOrder(ctx context.Context, ids []entropy.JobID) ([]entropy.Jo
 	return slices.DeleteFunc(slices.Clone(ids), func(id entropy.JobID) bool { return ended[id] }), nil
 }
 
-// report prints a finished job, with notes on its working directory and its retries.
+// report prints a finished job, with notes on its working directory.
 func (w *waiter) report(ctx context.Context, j *entropy.Job) error {
 	w.noteDirectory(ctx, j)
 	w.notes.add(ctx, j)
-	if err := w.end(withRetries(j)); err != nil {
+	if err := w.end(j); err != nil {
 		return err
 	}
 	if len(w.bad) == 1 && w.bad[0].ID == j.ID { // only for the first failed job, which the final message mentions
 		w.bar.clear()
-		fmt.Fprint(w.a.Stderr, failuresOf(ctx, w.a, w.service, w.bad[0], w.original))
-		if !w.original {
-			noteRetry(ctx, w.a, w.service, j)
-		}
+		fmt.Fprint(w.a.Stderr, failuresOf(ctx, w.a, w.service, w.bad[0]))
 	}
 	return nil
 }
@@ -296,7 +283,7 @@ func causeOf(j *entropy.Job, usual string) string {
 // verdict returns the final message when some job did not succeed.
 func (w *waiter) verdict(total int) string {
 	j := w.bad[0]
-	text := fmt.Sprintf("job %s %s (see: %s)", cli.JobRef(j), EndOf(j), diagnosis(j, cli.JobRef(j)))
+	text := fmt.Sprintf("job %s %s (see: %s)", cli.JobRef(j), EndOf(j), diagnosis(j, cli.JobRef(j), w.original))
 	if s := &j.Spec; s.Here != nil && s.Console == nil && s.Retry.MaxAttempts == 1 && j.Reason == entropy.ReasonExit {
 		text += "; it had one attempt, and --max-attempts allows more"
 	}
@@ -307,9 +294,12 @@ func (w *waiter) verdict(total int) string {
 }
 
 // diagnosis returns the command that shows why a job did not succeed.
-func diagnosis(j *entropy.Job, ref string) string {
+func diagnosis(j *entropy.Job, ref string, original bool) string {
+	if original && j.OriginalArray() != "" {
+		ref += " --original"
+	}
 	switch {
-	case j.Array != nil && j.Array.Retries == nil:
+	case j.Array != nil:
 		return "entropy jobs --array " + ref + " --state failed,canceled"
 	case j.Reason == entropy.ReasonExit || j.Reason == entropy.ReasonTimeout:
 		return "entropy logs " + ref

@@ -42,7 +42,7 @@ func (w *waiter) checkStopped(ctx context.Context, open []entropy.JobID) error {
 
 func (w *waiter) stopped(ctx context.Context, array *entropy.Job) error {
 	w.bar.clear()
-	fmt.Fprint(w.a.Stderr, failuresOf(ctx, w.a, w.service, withRetries(array), w.original))
+	fmt.Fprint(w.a.Stderr, failuresOf(ctx, w.a, w.service, array))
 	return cli.Outcome{Code: cli.ExitJobFailed, Message: fmt.Sprintf("array %[1]s is %s; fix the cause, as with edit --here, and then run: entropy release %[1]s",
 		cli.JobRef(array), array.Message)}
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/jobref"
 )
 
 var errFinished = errors.New("Job has already finished") //nolint:staticcheck,revive // Slurm's wording
@@ -48,13 +47,7 @@ func (s *session) choose(ctx context.Context, refs []string) (chosen selection, 
 		switch {
 		case err != nil:
 		case t.job.Array != nil && t.indexes == nil:
-			var parts []entropy.JobID
-			if parts, err = jobref.RetryIDs(ctx, s.service, t.job, jobref.UnfinishedStates()); len(parts) == 0 || !t.job.State.Terminal() {
-				parts = append(parts, t.job.ID)
-			}
-			for _, id := range parts {
-				chosen.addArray(id, cli.JobRef(t.job))
-			}
+			chosen.addArray(t.job.ID, cli.JobRef(t.job))
 		default:
 			if found, err = s.expand(ctx, t, nil); err == nil && len(found) == 0 {
 				err = errNoJob

@@ -13,12 +13,14 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/pages"
+	"github.com/entropy-fabric/entropy/internal/reruns"
 )
 
 // errNoJob is Slurm's wording, which tools look for.
 var errNoJob = errors.New("Invalid job id specified") //nolint:staticcheck,revive // Slurm's capital
 
-// list returns the jobs that a filter selects, from all pages.
+// list returns the jobs that a filter selects, from all pages. The members of an array appear as their latest runs, like
+// jobs that Slurm has requeued. Other listings are Slurm's accounting, and have every run under its own job ID.
 func (s *session) list(ctx context.Context, f entropy.JobFilter) (records []*record, err error) {
 	newest := map[entropy.JobID]int{} // the highest listed index of each array
 	err = s.walk(ctx, f, func(r *record) bool {
@@ -44,15 +46,18 @@ func (s *session) list(ctx context.Context, f entropy.JobFilter) (records []*rec
 
 // walk calls the visit function for each job that f selects, newest first, until that function returns false.
 func (s *session) walk(ctx context.Context, f entropy.JobFilter, visit func(*record) bool) error {
-	for j, err := range pages.Jobs(ctx, s.page, f) {
+	for j, err := range pages.Jobs(jobs.WithOriginal(ctx, f.Array == ""), s.page, f) {
 		if err != nil {
 			return err
+		}
+		if f.Array != "" {
+			j.Spec.Array.Of = f.Array
 		}
 		r, err := s.record(ctx, j)
 		if err != nil {
 			return err
 		}
-		if (f.Array == "" || r.array != "") && !visit(r) { // a member's retry is not itself a member
+		if !visit(r) {
 			return nil
 		}
 	}
@@ -151,8 +156,7 @@ func (s *session) array(ctx context.Context, id entropy.JobID) (*entropy.Job, er
 func (s *session) record(ctx context.Context, j *entropy.Job) (*record, error) {
 	r := newRecord(j)
 	a := j.Spec.Array
-	if a == nil || j.ID != entropy.MemberID(a.Of, a.Index) { // the retry of one member is a job of its own
-		j.Spec.Array, r.indexes = nil, nil
+	if a == nil {
 		return r, nil
 	}
 	array, err := s.array(ctx, a.Of)
@@ -240,7 +244,7 @@ func (s *session) expand(ctx context.Context, t target, states []entropy.State) 
 	}
 	if len(t.indexes) == 1 && t.indexes[0].last-t.indexes[0].first < fewMembers {
 		for i := t.indexes[0].first; i <= t.indexes[0].last; i++ {
-			j, err := s.service.Job(ctx, entropy.MemberID(t.job.ID, i))
+			j, err := s.member(ctx, t.job, i)
 			if unlessMissing(err) != nil {
 				return nil, err
 			} else if err != nil {
@@ -263,6 +267,19 @@ func (s *session) expand(ctx context.Context, t target, states []entropy.State) 
 		}
 		return len(r.indexes) == 0
 	}), nil
+}
+
+// member returns the latest run of a member of an array, as that member.
+func (s *session) member(ctx context.Context, array *entropy.Job, index int) (*entropy.Job, error) {
+	j, err := s.service.Job(ctx, entropy.MemberID(array.ID, index))
+	if err != nil || !reruns.Unsuccessful(j) {
+		return j, err
+	}
+	latest, err := s.service.ResolveJob(ctx, jobs.Ref{Text: string(j.ID)})
+	if err == nil {
+		latest.Job.Spec.Array = j.Spec.Array
+	}
+	return latest.Job, err
 }
 
 // findAll returns the distinct jobs that refs identify, and the refs that match no job.

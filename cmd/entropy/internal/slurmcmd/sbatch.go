@@ -179,7 +179,8 @@ func (b *batchJob) send(ctx context.Context) (service cli.Client, result entropy
 // wait waits for the job, fetches its files and returns its exit code. For an array, it returns the highest exit code
 // of any member.
 func (b *batchJob) wait(ctx context.Context) error {
-	ended := jobcmd.WaitFor(ctx, b.a, b.service, []entropy.JobID{b.id}, jobcmd.WaitOptions{Quiet: true, Original: true, NoEstimate: true})
+	ctx = jobs.WithOriginal(ctx, true) // to Slurm, a retry is another submission
+	ended := jobcmd.WaitFor(ctx, b.a, b.service, []entropy.JobID{b.id}, jobcmd.WaitOptions{Quiet: true, NoEstimate: true})
 	outcome, failed := ended.(cli.Outcome) //nolint:errorlint // it is not wrapped
 	if ended != nil && !failed {
 		return ended
@@ -191,14 +192,14 @@ func (b *batchJob) wait(ctx context.Context) error {
 	if err != nil || !failed {
 		return err
 	}
-	jobs := []*entropy.Job{j}
+	runs := []*entropy.Job{j}
 	if j.Array != nil {
-		if jobs, err = reruns.Members(ctx, b.service, j.ID); err != nil {
+		if runs, err = reruns.Members(ctx, b.service, j.ID); err != nil {
 			return err
 		}
 	}
 	outcome.Code = 1
-	for _, m := range jobs {
+	for _, m := range runs {
 		if m.ExitCode != nil && m.Reason == entropy.ReasonExit {
 			outcome.Code = max(outcome.Code, *m.ExitCode)
 		}

@@ -11,21 +11,10 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
 )
-
-// A --here job can ship a directory above the current one. Its command then begins by changing to the subdirectory,
-// which workers of any release can do. Unlike env -C, the shell exists everywhere, and it updates PWD.
-const changeDirectory = `cd "./$0" && exec "$@"`
-
-// startOf returns the subdirectory in which a job's command starts, or "".
-func startOf(spec *entropy.JobSpec) string {
-	if c := spec.Command; len(c) > 4 && (c[0] == "sh" || c[0] == "bash") && c[1] == "-c" && c[2] == changeDirectory {
-		return c[3]
-	}
-	return ""
-}
 
 // commandIn returns a command that runs a job's own in a subdirectory, which may be "".
 func commandIn(start string, spec *entropy.JobSpec) []string {
@@ -38,7 +27,7 @@ func commandIn(start string, spec *entropy.JobSpec) []string {
 			shell = "bash"
 		}
 	}
-	return append([]string{shell, "-c", changeDirectory, start}, spec.Command...)
+	return append([]string{shell, "-c", jobs.ChangeDirectory, start}, spec.Command...)
 }
 
 // moveBelow makes a job start in a subdirectory of its project, which may be "". Its input files and artifacts move there too.
@@ -56,7 +45,7 @@ func moveBelow(spec *entropy.JobSpec, start string) error {
 
 // moveBack undoes moveBelow, and returns the subdirectory.
 func moveBack(spec *entropy.JobSpec) (start string) {
-	if start = startOf(spec); start != "" {
+	if start = spec.Subdirectory(); start != "" {
 		spec.Command = spec.Command[4:]
 		renamePaths(spec, start, func(dir, name string) string { return strings.TrimPrefix(name, dir+"/") })
 	}
@@ -81,7 +70,7 @@ func SubmittedFrom(spec *entropy.JobSpec) string {
 	if err != nil || spec.Here == nil {
 		return ""
 	}
-	if start := startOf(spec); start != "" && WorkerPath(dir) == path.Join(spec.Here.Dir.Path, start) {
+	if start := spec.Subdirectory(); start != "" && WorkerPath(dir) == path.Join(spec.Here.Dir.Path, start) {
 		dir = filepath.Clean(strings.TrimSuffix(dir, filepath.FromSlash(start)))
 	}
 	if WorkerPath(dir) != spec.Here.Dir.Path {
@@ -104,7 +93,7 @@ func (h *hereJob) chooseTop() (err error) {
 	}
 	switch {
 	case h.old != nil && h.old.Here != nil && h.old.Here.Dir.Path == WorkerPath(h.Local):
-		if start := startOf(h.old); h.Local == h.cwd && filepath.IsLocal(start) {
+		if start := h.old.Subdirectory(); h.Local == h.cwd && filepath.IsLocal(start) {
 			h.cwd = filepath.Join(h.Local, start)
 		}
 	case h.Local == h.cwd:
