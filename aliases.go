@@ -512,6 +512,8 @@ const (
 //
 //		// FilesDeletedAt is when the job's files were deleted on request. The job still lists them.
 //		FilesDeletedAt *time.Time
+//		// Shared means that the users of the job's tenant may fetch its changes and its project.
+//		Shared bool
 //
 //		CreatedAt  time.Time  // when the job was submitted
 //		EligibleAt *time.Time // when the job became ready to run

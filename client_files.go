@@ -134,6 +134,25 @@ func (c *Client) DiscardFiles(ctx context.Context, id JobID) (service.DeletedFil
 		Query: url.Values{"discard_pending": {"true"}}, Wait: service.MaxWait, Mutates: true, Repeatable: true})
 }
 
+// Pin implements [service.DiskService].
+func (c *Client) Pin(ctx context.Context, id JobID, pinned bool) (service.Retention, error) {
+	return fetch[service.Retention](ctx, c, setFlag(jobPath(id, "/pin"), pinned))
+}
+
+// Share implements [service.DiskService].
+func (c *Client) Share(ctx context.Context, id JobID, shared bool) (service.SharedFiles, error) {
+	return fetch[service.SharedFiles](ctx, c, setFlag(jobPath(id, "/share"), shared))
+}
+
+// setFlag returns the call that sets or clears the flag at a path.
+func setFlag(path string, on bool) call {
+	method := "DELETE"
+	if on {
+		method = "PUT"
+	}
+	return call{Method: method, Path: path, Wait: service.MaxWait, Mutates: true, Repeatable: true}
+}
+
 // DeleteUploads implements [service.DiskService].
 func (c *Client) DeleteUploads(ctx context.Context, tenant string) (service.DeletedFiles, error) {
 	return fetch[service.DeletedFiles](ctx, c, call{Method: "DELETE", Path: "/v1/disk/uploads",

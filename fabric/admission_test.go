@@ -259,7 +259,7 @@ var otherRoutes = map[string]string{
 	"MayTakeOver decides":                  "schedules/{name}/{mode}",
 	"it makes jobs only through an action": "actions/{id}/{verb} approvals/slack approvals/{target}/{id}/{verb} dlq/{id}/replay dlq/{id}/force-replay entropy/suggestions/{id}/accept ingest ingest/dead/{id}/replay",
 	"it keeps the job's spec and owner, and the route's scope confines it": `jobs/{id}/cancel jobs/{id}/hold jobs/{id}/release jobs/{id}/requeue jobs/{id}/signal
-		jobs/{id}/messages/{number}/skip
+		jobs/{id}/messages/{number}/skip jobs/{id}/pin jobs/{id}/share
 		jobs/{id}/files jobs/{id}/messages jobs/{id}/messages/done jobs/{id}/messages/{number}/reply jobs/{id}/state jobs/{id}/ends`,
 	"a worker reports on its assignments": `worker/join worker/register worker/claim worker/ack worker/secrets worker/refuse worker/heartbeat worker/directives
 		worker/tunnels worker/complete worker/results worker/leave worker/artifacts/{assignment} worker/artifacts/{assignment}/{sha256}

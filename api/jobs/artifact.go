@@ -34,7 +34,8 @@ type ArtifactQuery struct {
 	Names   []string // empty means all
 	Skip    int      // number of leading artifacts to skip
 	Offset  int64    // number of leading bytes to leave out of the first artifact
-	// Changes makes Names the hashes of content in FileDelivery.Changes, which only the job's owner and admins may read.
+	// Changes makes Names the hashes of content in FileDelivery.Changes or in the job's project. Only the job's owner and
+	// admins may read those, and its tenant if it is shared.
 	Changes bool
 }
 

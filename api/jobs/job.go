@@ -214,6 +214,8 @@ type Job struct {
 
 	// FilesDeletedAt is when the job's files were deleted on request. The job still lists them.
 	FilesDeletedAt *time.Time `json:"files_deleted_at,omitempty"`
+	// Shared means that the users of the job's tenant may fetch its changes and its project.
+	Shared bool `json:"shared,omitempty"`
 
 	CreatedAt  time.Time  `json:"created_at"`            // when the job was submitted
 	EligibleAt *time.Time `json:"eligible_at,omitempty"` // when the job became ready to run
@@ -436,6 +438,7 @@ type jobJSON struct {
 	Activity        *Activity             `json:"activity,omitempty"`
 	Expected        *Expected             `json:"expected,omitempty"`
 	FilesDeletedAt  *time.Time            `json:"files_deleted_at,omitempty"`
+	Shared          bool                  `json:"shared,omitempty"`
 	Parent          core.JobID            `json:"parent,omitempty"`
 	Ancestors       []core.JobID          `json:"ancestors,omitempty"`
 	Mailbox         *Mailbox              `json:"mailbox,omitempty"`
@@ -459,7 +462,7 @@ func (j *Job) MarshalJSON() ([]byte, error) {
 		CreatedAt: j.CreatedAt, EligibleAt: j.EligibleAt, StartedAt: j.StartedAt, FinishedAt: j.FinishedAt, RetryAt: j.RetryAt,
 		Version: j.Version, Artifacts: j.Artifacts, Result: j.Result, Attempts: j.Attempts, Excluded: j.Excluded,
 		Principal: plain.Nullable(j.Principal), Array: j.Array, Progress: j.Progress, SaveSchedule: j.SaveSchedule, Spec: &j.Spec,
-		Checkpoints: j.Checkpoints, Refused: plain.Nullable(j.CheckpointRefused), FilesDeletedAt: j.FilesDeletedAt, Expected: j.Expected,
+		Checkpoints: j.Checkpoints, Refused: plain.Nullable(j.CheckpointRefused), FilesDeletedAt: j.FilesDeletedAt, Shared: j.Shared, Expected: j.Expected,
 		Parent: j.Parent(), Ancestors: j.Ancestors(), Mailbox: j.Mailbox, Actor: j.Actor, Activity: j.Activity,
 		Stopped: j.Stopped, Edits: j.Edits, Submitted: j.Submitted,
 	}
@@ -482,7 +485,7 @@ func (j *Job) UnmarshalJSON(b []byte) error {
 		CancelRequested: v.CancelRequested, Attempt: v.Attempt, Failures: v.Failures, Losses: v.Losses,
 		Excluded: v.Excluded, Attempts: v.Attempts, ExitCode: v.ExitCode, Signal: plain.Value(v.Signal), Artifacts: v.Artifacts, Result: v.Result,
 		CreatedAt: v.CreatedAt, EligibleAt: v.EligibleAt, StartedAt: v.StartedAt, FinishedAt: v.FinishedAt, RetryAt: v.RetryAt,
-		Checkpoints: v.Checkpoints, CheckpointRefused: plain.Value(v.Refused), FilesDeletedAt: v.FilesDeletedAt, Expected: v.Expected,
+		Checkpoints: v.Checkpoints, CheckpointRefused: plain.Value(v.Refused), FilesDeletedAt: v.FilesDeletedAt, Shared: v.Shared, Expected: v.Expected,
 		Stopped: v.Stopped, Edits: v.Edits, Submitted: v.Submitted,
 	}
 	if j.Mailbox, j.Actor = v.Mailbox, v.Actor; v.Parent != "" {

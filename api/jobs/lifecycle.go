@@ -52,6 +52,8 @@ const (
 	JobLateFailure      = "job.late_failure"  // a lost attempt turned out to have failed
 	JobEvidence         = "job.evidence"      // a completion was recorded but not applied, or its files arrived
 	JobFilesDeleted     = "job.files_deleted" // its inputs, artifacts, output and checkpoints were deleted on request
+	JobShared           = "job.shared"        // its owner opened its files to its tenant
+	JobUnshared         = "job.unshared"      // its owner undid that
 	// JobRefunded means that attempts no longer count against the retry limits: a loss was part of an outage, the job
 	// has made progress since, or a failure was the worker's fault.
 	JobRefunded = "job.refunded"

@@ -182,8 +182,8 @@ func (j *Job) apply(e *JobEvent) {
 		j.applyEdited(e)
 	case JobLimitAnswered:
 		j.applyLimit(a.Limit)
-	case JobFilesDeleted:
-		j.FilesDeletedAt, j.Checkpoints = e.at(), nil
+	case JobFilesDeleted, JobShared, JobUnshared:
+		j.applyFiles(e)
 	case JobRefunded:
 		j.applyRefunded(a.AssignmentID)
 	case JobLateFailure:

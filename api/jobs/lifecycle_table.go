@@ -155,6 +155,12 @@ var JobTransitions = []Transition{
 	{Succeeded, JobFilesDeleted, Succeeded, "a user deleted its files to free space"},
 	{Failed, JobFilesDeleted, Failed, ""},
 	{Canceled, JobFilesDeleted, Canceled, ""},
+	{Succeeded, JobShared, Succeeded, "its owner opened its files to its tenant"},
+	{Failed, JobShared, Failed, ""},
+	{Canceled, JobShared, Canceled, ""},
+	{Succeeded, JobUnshared, Succeeded, "its owner made its files private again"},
+	{Failed, JobUnshared, Failed, ""},
+	{Canceled, JobUnshared, Canceled, ""},
 }
 
 // JobEventTypes lists every event type of a job, in the order of the table.
@@ -165,7 +171,7 @@ var JobEventTypes = []string{
 	JobMemberEnded, JobCheckpointed, JobCheckpointRefused, JobRefunded, JobFilesDeleted,
 	JobSnoozed, JobMessageReceived, JobMessageReplied, JobMessagesDone, JobSignalRequested, JobExecRequested,
 	JobSlept, JobMessageDelayed, JobMessagesRead, JobStateSaved, JobChildrenClaimed, JobEdited, JobLimitAnswered,
-	JobTurnsCommitted, JobEffectsDelivered,
+	JobTurnsCommitted, JobEffectsDelivered, JobShared, JobUnshared,
 }
 
 var jobNext = func() plain.Moves[State] {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -134,6 +135,9 @@ func (r *randomJob) command() jobs.JobCommand {
 		return late
 	}
 	if r.job.State.Terminal() && r.pick(20) == 0 {
+		if r.job.FilesDeletedAt != nil {
+			return jobs.ShareFiles{Shared: !r.job.Shared, Principal: "admin:t"}
+		}
 		return jobs.DeleteFiles{Principal: "admin:t"}
 	}
 	if l := r.job.Lease; l != nil && r.job.ActorRecord().WakeAfter != nil && r.pick(2) == 0 {
@@ -286,7 +290,7 @@ func (r *randomJob) checkEvents(t fataler, cmd jobs.JobCommand, d jobs.Decision)
 	j := r.job.Clone()
 	for _, e := range d.Events {
 		lastCheckpoint := (e.Type == jobs.JobCheckpointed || e.Type == jobs.JobCheckpointRefused) && j.State != jobs.Succeeded && e.Attrs.AssignmentID == j.LastAcked
-		if j.State.Terminal() && e.Type != jobs.JobEvidence && e.Type != jobs.JobFilesDeleted && !lastCheckpoint {
+		if j.State.Terminal() && !slices.Contains([]string{jobs.JobEvidence, jobs.JobFilesDeleted, jobs.JobShared, jobs.JobUnshared}, e.Type) && !lastCheckpoint {
 			t.Fatalf("%#v: %s after the job has %s", cmd, e.Type, j.State)
 		}
 		attempt, live := j.Attempt, j.Lease

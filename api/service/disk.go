@@ -6,7 +6,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 )
 
-// DiskService lets tenants see and free their disk space.
+// DiskService lets tenants see and free their disk space, and keep and share their files.
 type DiskService interface {
 	// DiskUsage measures what a tenant stores on the control plane. An empty tenant means the
 	// caller's own, or the default tenant.
@@ -19,6 +19,20 @@ type DiskService interface {
 	DeleteUploads(ctx context.Context, tenant string) (DeletedFiles, error)
 	// DiscardFiles is like DeleteFiles, but also discards the files that workers have not delivered.
 	DiscardFiles(ctx context.Context, id core.JobID) (DeletedFiles, error)
+	// Pin exempts a job or an array from the retention rules, or applies them again, and returns the new rules. A caller
+	// with the role user must own the job. Repeating it is harmless.
+	Pin(ctx context.Context, id core.JobID, pinned bool) (Retention, error)
+	// Share lets the users of a job's tenant fetch its changes and its project, or ends that. For an array it covers the
+	// members, and the retries that the owner has made so far. Only the owner and admins may call it. Repeating it is
+	// harmless. It returns CodeConflict if a job to share has not finished.
+	Share(ctx context.Context, id core.JobID, shared bool) (SharedFiles, error)
+}
+
+// SharedFiles is the outcome of [DiskService.Share].
+type SharedFiles struct {
+	Tenant string `json:"tenant"`
+	Shared bool   `json:"shared"`
+	Jobs   int    `json:"jobs"` // jobs that the call covered
 }
 
 // DiskUsage is the disk space that a tenant uses, in bytes. Identical inputs and artifacts count once.

@@ -10,11 +10,11 @@ import (
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
-// hideChanges hides the hashes of a job's changes from all but its owner and admins. With such a hash, an operator
+// hideChanges hides the hashes of a job's changes from all who may not fetch them. With such a hash, an operator
 // could submit the changes as a project, and a worker could download them.
 func hideChanges(ctx context.Context, records rights.Records, j *entropy.Job) *entropy.Job {
 	who := core.PrincipalFrom(ctx)
-	if j == nil || redact.SeesAll(who) || len(j.Deliveries()) == 0 {
+	if j == nil || redact.SeesAll(who) || rights.SharedWith(who, j) || len(j.Deliveries()) == 0 {
 		return j
 	}
 	if own, _ := rights.Owns(ctx, records, who, j); own {

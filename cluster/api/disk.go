@@ -50,3 +50,19 @@ func (s *Server) deleteFiles(w *response, r *http.Request) error {
 	}
 	return w.result(s.conf.Disk.DeleteFiles(r.Context(), id))
 }
+
+func (s *Server) pinJob(w *response, r *http.Request) error {
+	id, err := jobID(r)
+	if err := cmp.Or(err, noQuery(r), s.needDisk()); err != nil {
+		return err
+	}
+	return w.result(s.conf.Disk.Pin(r.Context(), id, r.Method == http.MethodPut))
+}
+
+func (s *Server) shareJob(w *response, r *http.Request) error {
+	id, err := jobID(r)
+	if err := cmp.Or(err, noQuery(r), s.needDisk()); err != nil {
+		return err
+	}
+	return w.result(s.conf.Disk.Share(r.Context(), id, r.Method == http.MethodPut))
+}

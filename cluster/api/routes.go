@@ -225,6 +225,10 @@ func (s *Server) fileRoutes() []route {
 		{"GET", "/v1/jobs/{id}/files", person, ownJob, quick, s.listFiles},
 		{"GET", "/v1/jobs/{id}/files/{name...}", person, ownJob, transfer, s.getFile},
 		{"DELETE", "/v1/jobs/{id}/files", user, ownJob, waiting, s.deleteFiles},
+		{"PUT", "/v1/jobs/{id}/pin", user, ownJob, waiting, s.pinJob},
+		{"DELETE", "/v1/jobs/{id}/pin", user, ownJob, waiting, s.pinJob},
+		{"PUT", "/v1/jobs/{id}/share", user, ownJob, waiting, s.shareJob},
+		{"DELETE", "/v1/jobs/{id}/share", user, ownJob, waiting, s.shareJob},
 		{"PUT", "/v1/uploads/{sha256}", user, byHandler | unnamed, transfer, s.resumeBlob},
 	}
 }

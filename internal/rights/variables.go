@@ -65,6 +65,11 @@ func Owns(ctx context.Context, records Records, who core.Principal, j *entropy.J
 	return err == nil && Is(who, j.Principal, j.OwnedSince()), err
 }
 
+// SharedWith reports whether a job's owner has opened its files to the caller, who must be a user of its tenant.
+func SharedWith(who core.Principal, j *entropy.Job) bool {
+	return j.Shared && who.Role == core.RolePerson && who.Tenant == j.TenantName()
+}
+
 // Submitted returns the record whose CreatedAt is the time at which j was submitted. That is usually j itself. Large
 // arrays create their members in batches, so for a member beyond the first batch it returns the array.
 func Submitted(ctx context.Context, records Records, j *entropy.Job) (*entropy.Job, error) {

@@ -146,7 +146,7 @@ func tail(typ string) string { return typ[strings.LastIndexByte(typ, '.')+1:] }
 var unordered = map[string]bool{
 	jobs.JobHeld: true, jobs.JobUnheld: true, jobs.JobReprioritized: true, jobs.JobCancelRequested: true, jobs.JobPreemptRequested: true,
 	jobs.JobCheckpointed: true, jobs.JobCheckpointRefused: true, entropy.JobEvidence: true, jobs.JobUnblocked: true, jobs.JobLateFailure: true,
-	entropy.JobRefunded: true, jobs.JobFilesDeleted: true,
+	entropy.JobRefunded: true, jobs.JobFilesDeleted: true, jobs.JobShared: true, jobs.JobUnshared: true,
 	jobs.JobMessageReceived: true, jobs.JobMessageReplied: true, jobs.JobMessagesDone: true, jobs.JobSignalRequested: true,
 	jobs.JobMessagesRead: true, jobs.JobMessageDelayed: true, jobs.JobStateSaved: true, jobs.JobChildrenClaimed: true,
 	jobs.JobTurnsCommitted: true, jobs.JobEffectsDelivered: true,

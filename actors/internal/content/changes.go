@@ -18,25 +18,36 @@ func (s *Service) publishChanges(ctx context.Context, c *jobs.Completion) (missi
 	return nil, s.cfg.Disk.CountChanges(ctx, c.JobID, c.Delivery.Changes.Size)
 }
 
-// selectChanges resolves hashes to the blobs and manifests of a job's changes, or to the manifests of its projects.
+// selectChanges resolves hashes to the blobs and manifests of a job's changes and projects.
 func (s *Service) selectChanges(ctx context.Context, j *entropy.Job, hashes []string) (list []entropy.Artifact, _ error) {
 	if err := s.checkOwner(ctx, j); err != nil {
 		return nil, err
 	}
-	var known []string
-	for _, spec := range j.Specs() {
-		if spec.Project != nil {
-			known = append(known, spec.Project.SHA256)
-		}
-	}
+	var trees []*entropy.Tree
 	for _, d := range j.Deliveries() {
-		if d.Changes != nil {
-			known = append(known, s.cfg.Trees.InputHashes(&entropy.JobSpec{Project: d.Changes})...)
-		}
+		trees = append(trees, d.Changes)
 	}
-	gone := entropy.Errorf(entropy.CodeNotFound, "the changes of job %s were pruned, or lack this content", j.ID)
+	for _, spec := range j.Specs() {
+		trees = append(trees, spec.Project)
+	}
+	blobs := make([][]string, len(trees)) // each is listed when it is first needed
+	known := func(hash string) bool {
+		if slices.ContainsFunc(trees, func(t *entropy.Tree) bool { return t != nil && t.SHA256 == hash }) {
+			return true
+		}
+		for i, t := range trees {
+			if t != nil && blobs[i] == nil {
+				blobs[i] = s.cfg.Trees.InputHashes(&entropy.JobSpec{Project: t})
+			}
+			if slices.Contains(blobs[i], hash) {
+				return true
+			}
+		}
+		return false
+	}
+	gone := entropy.Errorf(entropy.CodeNotFound, "the files of job %s were pruned, or lack this content", j.ID)
 	for _, hash := range hashes {
-		if !slices.Contains(known, hash) {
+		if !known(hash) {
 			return nil, gone
 		}
 		r, size, err := s.cfg.Store.Open(hash)
@@ -51,11 +62,11 @@ func (s *Service) selectChanges(ctx context.Context, j *entropy.Job, hashes []st
 	return list, nil
 }
 
-// checkOwner admits a job's owner, admins and callers in this process. It also admits an actor, which the API confines
-// to its own descendants.
+// checkOwner admits a job's owner, admins, callers in this process, and the tenant of a shared job. It also admits an
+// actor, which the API confines to its own descendants.
 func (s *Service) checkOwner(ctx context.Context, j *entropy.Job) error {
 	who := core.PrincipalFrom(ctx)
-	if who.Role == "" || who.Role == core.RoleAdmin || who.Level == core.RoleAdmin || who.Role == core.RoleJob {
+	if who.Role == "" || who.Role == core.RoleAdmin || who.Level == core.RoleAdmin || who.Role == core.RoleJob || rights.SharedWith(who, j) {
 		return nil
 	}
 	submitted := j.CreatedAt
@@ -70,5 +81,5 @@ func (s *Service) checkOwner(ctx context.Context, j *entropy.Job) error {
 		return nil
 	}
 	return entropy.Errorf(entropy.CodeForbidden, "only the owner of job %s and admins may fetch its changes", j.ID).
-		WithHint("download its artifacts with entropy artifacts get %s", j.ID)
+		WithHint("its owner can open them to tenant %s with: entropy share %s", j.TenantName(), j.ID)
 }

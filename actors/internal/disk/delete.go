@@ -110,7 +110,8 @@ func (s *Service) deleteBatch(ctx context.Context, jobs []*entropy.Job) (n int, 
 func (s *Service) nonePinned(jobs []*entropy.Job) error {
 	keep := s.cfg.Policy().Retention
 	if i := slices.IndexFunc(jobs, keep.Pins); i >= 0 {
-		return entropy.Errorf(entropy.CodeConflict, "job %s is pinned, so its files are kept", jobs[i].ID).WithHint("ask an operator to unpin it")
+		return entropy.Errorf(entropy.CodeConflict, "job %s is pinned, so its files are kept", jobs[i].ID).
+			WithHint("its owner or an operator can unpin it")
 	}
 	return nil
 }

@@ -103,7 +103,7 @@ func (b *Browser) Open(ctx context.Context, j *entropy.Job, path string) (io.Rea
 func notFound(j *entropy.Job, path string, s changes.Stored) error {
 	reasons := slices.Clone(s.Missing)
 	if s.Hidden {
-		reasons = append(reasons, "only its owner and admins may fetch its changes")
+		reasons = append(reasons, "only its owner and admins may fetch its changes, unless it is shared")
 	}
 	return entropy.Errorf(entropy.CodeNotFound, "job %s has no file %q", j.ID, path).WithHint("%s", strings.Join(reasons, "; "))
 }

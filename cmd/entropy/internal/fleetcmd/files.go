@@ -23,8 +23,8 @@ artifacts, output, checkpoints, messages and records of its jobs.
 An operator can limit it with entropy tenant set NAME --max-disk SIZE.`
 
 func filesCommand(a *cli.App) *cobra.Command {
-	return a.Group(&cobra.Command{Use: "files", Short: "Show disk usage and delete the files of finished jobs", Long: filesLong},
-		filesUsageCommand(a), filesRemoveCommand(a))
+	return a.Group(&cobra.Command{Use: "files", Short: "Show disk usage, get a job's project, and delete the files of finished jobs", Long: filesLong},
+		filesUsageCommand(a), filesProjectCommand(a), filesRemoveCommand(a))
 }
 
 func filesUsageCommand(a *cli.App) *cobra.Command {

@@ -217,19 +217,13 @@ func pinCommand(a *cli.App, name, short string, pin bool) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		var now service.Retention
 		for _, id := range ids {
-			if _, err := client.Job(ctx, id); err != nil {
+			if now, err = cli.Patiently(ctx, a, func() (service.Retention, error) { return client.Pin(ctx, id, pin) }); err != nil {
 				return err
 			}
 		}
-		return changeRetention(ctx, a, "", func(p *entropy.Policy) error {
-			keep := slices.DeleteFunc(slices.Clone(p.Retention.Pinned), func(id entropy.JobID) bool { return slices.Contains(ids, id) })
-			if pin {
-				keep = append(keep, ids...)
-			}
-			p.Retention.Pinned = keep
-			return p.Validate()
-		})
+		return a.One(now, func() error { return retentionTable(&now).Write(a.Stdout) })
 	})
 }
 

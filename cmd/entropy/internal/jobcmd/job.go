@@ -171,6 +171,9 @@ func jobFacts(a *cli.App, j *entropy.Job) (facts [][2]string) {
 // timeFacts calls add with the lines about a job's history and expected end.
 func timeFacts(a *cli.App, j *entropy.Job, add func(label, value string)) {
 	now := a.Now()
+	if j.Shared {
+		add("Shared with", "tenant "+j.TenantName())
+	}
 	add("Files deleted", atWords(a, j.FilesDeletedAt))
 	add("Retry of", string(j.Spec.RetryOf))
 	add("Submitted", atWords(a, &j.CreatedAt))

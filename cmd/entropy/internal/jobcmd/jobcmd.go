@@ -19,6 +19,7 @@ func Commands() []cli.Builder {
 		{Name: "logs", Build: logsCommand},
 		{Name: "explain", Build: explainCommand},
 		{Name: "artifacts", Build: artifactsCommand},
+		{Name: "share", Build: shareCommand},
 		{Name: "checkpoints", Build: checkpointsCommand},
 		{Name: "cancel", Build: cancelCommand},
 		{Name: "retry", Build: retryCommand},

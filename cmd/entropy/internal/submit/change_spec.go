@@ -27,14 +27,31 @@ func Clone(ctx context.Context, a *cli.App, f *Flags, old *entropy.Job, argv []s
 	if err != nil {
 		return entropy.SubmitResult{}, err
 	}
-	if shipped.IsHere(&sub.Spec) && !f.Here {
-		a.Notef("in a copy, the clone runs the files as they were last shipped; to send your edits, add --here")
-	}
+	noteCloneFiles(a, &sub.Spec, old, f.Here)
 	if f.id == "" && InActor(a) {
 		sub.ID = "" // nameChild then derives a key that is the same in every attempt
 	}
 	_, result, err := Deliver(ctx, a, sub, files, f.NotBefore)
 	return result, err
+}
+
+// noteCloneFiles says whether a clone runs today's files, or those of the old job. reshipped means that --here was given.
+func noteCloneFiles(a *cli.App, spec *entropy.JobSpec, old *entropy.Job, reshipped bool) {
+	ran, ref := old.SpecOf(old.LastAttempt()).Project, cli.JobRef(old)
+	switch mode := dirid.ModeOf(spec); {
+	case mode == dirid.Named:
+		a.Notef("the clone runs the files that are in %s now, which may differ from those of job %s", cli.Printable(spec.Cwd), ref)
+	case mode == dirid.InPlace:
+		a.Notef("the clone runs the files that are in %s now, which may differ from those of job %s", cli.Printable(dirid.Placement(spec).Dir.Path), ref)
+	case ran != nil && spec.Project != nil && ran.SHA256 != spec.Project.SHA256:
+		a.Notef("the clone runs other files than job %[1]s did; to get those of job %[1]s, run: entropy files project %[1]s", ref)
+	case reshipped:
+	case mode == dirid.Either:
+		a.Notef("the clone runs the files that are in %s now if its worker sees them, and otherwise the files as they were last shipped",
+			cli.Printable(dirid.Placement(spec).Dir.Path))
+	case shipped.IsHere(spec):
+		a.Notef("in a copy, the clone runs the files as they were last shipped; to send your edits, add --here")
+	}
 }
 
 // changed returns a submission for a copy of the old job, modified by the flags and argv.
