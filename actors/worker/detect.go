@@ -44,9 +44,10 @@ func (n *Node) describe() jobs.Registration {
 	if delete(labels, labelAllowlist); n.allow != nil {
 		labels[labelAllowlist] = "yes"
 	}
+	n.gpus.register(devices)
 	recorded := n.accounts.describe(labels, n.exec != nil)
 	return jobs.Registration{Nonce: entropy.NewID(), KeyHash: n.conf.KeyHash, BootID: n.conf.bootID, SpoolID: n.spoolID(),
-		Hostname: host, Version: n.conf.Version, Slots: n.conf.Slots, Labels: labels, Resources: n.resources(), Devices: n.gpus.register(devices),
+		Hostname: host, Version: n.conf.Version, Slots: n.conf.Slots, Labels: labels, Resources: n.resources(), Devices: devices,
 		Handlers: slices.Sorted(maps.Keys(n.conf.Handlers)), Origin: n.origin, Accounts: recorded}
 }
 

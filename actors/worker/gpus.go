@@ -167,12 +167,11 @@ func (n *Node) devices() []jobs.Device {
 	return nil
 }
 
-// register records the devices of a registration, and returns them.
-func (g *gpus) register(devices []jobs.Device) []jobs.Device {
+// register records the devices of a registration.
+func (g *gpus) register(devices []jobs.Device) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.registered = devices
-	return devices
 }
 
 // gpusGone reports whether any of an assignment's GPUs is lost, has a new fault, or has more use by other programs than the

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/worker/cache"
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/api/core"
@@ -74,10 +73,17 @@ type resumingParts struct {
 
 // OpenCheckpointPart implements [jobs.CheckpointService]. Parts are small, so the route has no offset.
 func (r resumingParts) OpenCheckpointPart(ctx context.Context, job entropy.JobID, a entropy.AssignmentID, hash string) (io.ReadCloser, error) {
-	part := cache.Source(func(ctx context.Context, hash string) (io.ReadCloser, error) {
-		return r.CheckpointService.OpenCheckpointPart(ctx, job, a, hash)
+	return r.n.download(ctx, 0, func(ctx context.Context, offset int64) (io.ReadCloser, error) {
+		part, err := r.CheckpointService.OpenCheckpointPart(ctx, job, a, hash)
+		if err != nil {
+			return nil, err
+		}
+		if _, err := io.CopyN(io.Discard, part, offset); err != nil {
+			part.Close()
+			return nil, err
+		}
+		return part, nil
 	})
-	return r.n.download(ctx, 0, func(ctx context.Context, offset int64) (io.ReadCloser, error) { return part.At(ctx, hash, offset) })
 }
 
 // sweepRestores removes the partial restores that have expired, and others while the disk is nearly full.

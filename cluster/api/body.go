@@ -34,6 +34,11 @@ const largeBodyTimeout = 2 * time.Minute
 // readJSON reads a JSON body of at most limit bytes into v, which points to a request type, and applies the header
 // Idempotency-Key to it. After an error, v must not be used.
 func readJSON(w *response, r *http.Request, limit int64, v any) error {
+	return readWith(decodeJSON, w, r, limit, v)
+}
+
+// readWith is like readJSON, with the given decoder.
+func readWith(decode func([]byte, any) error, w *response, r *http.Request, limit int64, v any) error {
 	if err := checkContent(r, "application/json"); err != nil {
 		return err
 	}
@@ -45,7 +50,7 @@ func readJSON(w *response, r *http.Request, limit int64, v any) error {
 	if batch, ok := v.(*analysis.IngestRequest); ok && skimIngest(buf.Bytes(), batch) {
 		return nil
 	}
-	if err := decodeJSON(buf.Bytes(), v); err != nil {
+	if err := decode(buf.Bytes(), v); err != nil {
 		return err
 	}
 	return applyIdempotencyKey(r, v)

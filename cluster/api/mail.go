@@ -105,32 +105,25 @@ func (s *Server) signalJob(w *response, r *http.Request, id entropy.JobID) error
 	return noContent(w, s.conf.Service.Signal(r.Context(), id, body))
 }
 
-// withStates is like withJobID, for a handler that takes no query.
-func (s *Server) withStates(handle func(jobs.ActorService, *response, *http.Request, entropy.JobID) error) func(*response, *http.Request) error {
-	return withJobID(func(w *response, r *http.Request, id entropy.JobID) error {
-		if err := noQuery(r); err != nil {
-			return err
-		}
-		return handle(s.conf.Service, w, r, id)
-	})
+func (s *Server) loadState(w *response, r *http.Request, id entropy.JobID) error {
+	if err := noQuery(r); err != nil {
+		return err
+	}
+	return w.result(s.conf.Service.LoadState(r.Context(), id))
 }
 
-func loadState(s jobs.ActorService, w *response, r *http.Request, id entropy.JobID) error {
-	return w.result(s.LoadState(r.Context(), id))
-}
-
-func saveState(s jobs.ActorService, w *response, r *http.Request, id entropy.JobID) error {
+func (s *Server) saveState(w *response, r *http.Request, id entropy.JobID) error {
 	var body jobs.ActorState
-	if err := readJSON(w, r, batchBody, &body); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}
-	return noContent(w, s.SaveState(r.Context(), id, body))
+	return noContent(w, s.conf.Service.SaveState(r.Context(), id, body))
 }
 
-func listEnds(s jobs.ActorService, w *response, r *http.Request, id entropy.JobID) error {
+func (s *Server) listEnds(w *response, r *http.Request, id entropy.JobID) error {
 	var body jobs.EndQuery
-	if err := readJSON(w, r, batchBody, &body); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}
-	return w.result(s.Ends(r.Context(), id, body))
+	return w.result(s.conf.Service.Ends(r.Context(), id, body))
 }

@@ -18,12 +18,11 @@ func readFromAnyLevel(w *response, r *http.Request, limit int64, v any) error {
 	if level, _ := strconv.Atoi(r.Header.Get(service.HeaderAPILevel)); level <= core.Level {
 		return readWorker(w, r, limit, v)
 	}
-	buf := getBuffer()
-	defer putBuffer(buf)
-	if err := cmp.Or(noQuery(r), checkContent(r, "application/json"), readBody(w, r, limit, buf)); err != nil {
-		return err
-	}
-	if err := json.Unmarshal(buf.Bytes(), v); err != nil {
+	return cmp.Or(noQuery(r), readWith(decodeNewer, w, r, limit, v))
+}
+
+func decodeNewer(b []byte, v any) error {
+	if err := json.Unmarshal(b, v); err != nil {
 		return entropy.Errorf(entropy.CodeInvalid, "cannot read the request of a newer worker: %v", err).WithHint("upgrade the control plane")
 	}
 	return nil

@@ -47,10 +47,8 @@ func (c *Client) lacksRoute(req *http.Request) bool {
 	return resp.StatusCode == http.StatusNotFound
 }
 
-// identify adds the client's name to a request, and its level unless the request states one.
+// identify adds the client's name and level to a request.
 func identify(h http.Header) {
 	h["User-Agent"] = []string{"entropy"}
-	if h[service.HeaderAPILevel] == nil {
-		h[service.HeaderAPILevel] = []string{strconv.Itoa(core.Level)}
-	}
+	h[service.HeaderAPILevel] = []string{strconv.Itoa(core.Level)}
 }

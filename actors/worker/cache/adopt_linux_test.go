@@ -36,7 +36,7 @@ func (p *produced) adoptInto(c *Cache) error {
 }
 
 func (p *produced) cachedIn(c *Cache) bool {
-	path, release, err := c.Get(context.Background(), p.SHA256, p.Size, func(context.Context, string) (io.ReadCloser, error) {
+	path, release, err := c.File(context.Background(), p.SHA256, p.Size, func(context.Context, string, int64) (io.ReadCloser, error) {
 		return nil, errors.New("no download")
 	})
 	if err != nil {

@@ -13,7 +13,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -141,18 +140,10 @@ func (c *Cache) measure(name string, info os.FileInfo, e *entry) bool {
 	return core.ValidSHA256(name) && info.Mode().IsRegular()
 }
 
-// Source opens content by its hash, as [service.WorkerService] OpenBlob does.
-type Source func(ctx context.Context, sha256 string) (io.ReadCloser, error)
-
-// Get returns the path of the file with the given hash, downloading it on a cache miss. The file remains until
+// File returns the path of the file with the given hash, downloading it on a cache miss. The file remains until
 // release is called, and must not be modified. A download with the wrong hash or size fails with
 // [entropy.CodeInvalid].
-func (c *Cache) Get(ctx context.Context, hash string, size int64, from Source) (path string, release func(), err error) {
-	return c.File(ctx, hash, size, from.At)
-}
-
-// File is Get with a source that can continue a download.
-func (c *Cache) File(ctx context.Context, hash string, size int64, from RangeSource) (path string, release func(), err error) {
+func (c *Cache) File(ctx context.Context, hash string, size int64, from Source) (path string, release func(), err error) {
 	e, err := c.acquireFile(ctx, hash, size, from)
 	if err != nil {
 		return "", nil, err
@@ -160,7 +151,7 @@ func (c *Cache) File(ctx context.Context, hash string, size int64, from RangeSou
 	return c.path(hash), func() { c.release(e); c.Trim() }, nil
 }
 
-func (c *Cache) acquireFile(ctx context.Context, hash string, size int64, from RangeSource) (*entry, error) {
+func (c *Cache) acquireFile(ctx context.Context, hash string, size int64, from Source) (*entry, error) {
 	if !core.ValidSHA256(hash) { // the hash becomes a file name
 		return nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a SHA-256", hash)
 	}

@@ -25,7 +25,7 @@ type source struct {
 	asked   atomic.Int32
 }
 
-func (s *source) open(context.Context, string) (io.ReadCloser, error) {
+func (s *source) open(context.Context, string, int64) (io.ReadCloser, error) {
 	s.asked.Add(1)
 	return io.NopCloser(strings.NewReader(s.content)), nil
 }
@@ -41,7 +41,7 @@ func TestFetchedOnceAndKept(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
-			p, release, err := c.Get(t.Context(), hash("data"), 4, s.open)
+			p, release, err := c.File(t.Context(), hash("data"), 4, s.open)
 			if err != nil {
 				t.Error(err)
 				return
@@ -56,7 +56,7 @@ func TestFetchedOnceAndKept(t *testing.T) {
 	if c, err = Open(Config{Dir: dir, Limit: 1 << 20}); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := c.Get(t.Context(), hash("data"), 4, s.open); err != nil || s.asked.Load() != 1 {
+	if _, _, err := c.File(t.Context(), hash("data"), 4, s.open); err != nil || s.asked.Load() != 1 {
 		t.Fatalf("asked %d times, %v", s.asked.Load(), err)
 	}
 }
@@ -69,17 +69,17 @@ func TestWrongContentIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, wrong := range []string{"dat", "datb", "data and more"} {
-		if _, _, err := c.Get(t.Context(), hash("data"), 4, (&source{content: wrong}).open); entropy.ErrorCode(err) != entropy.CodeInvalid {
+		if _, _, err := c.File(t.Context(), hash("data"), 4, (&source{content: wrong}).open); entropy.ErrorCode(err) != entropy.CodeInvalid {
 			t.Fatalf("%q: %v", wrong, err)
 		}
 	}
 	if list, _ := os.ReadDir(dir); len(list) != 0 {
 		t.Fatalf("left behind: %v", list)
 	}
-	if _, _, err := c.Get(t.Context(), hash("data"), 4, (&source{content: "data"}).open); err != nil {
+	if _, _, err := c.File(t.Context(), hash("data"), 4, (&source{content: "data"}).open); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := c.Get(t.Context(), "../../etc/passwd", 4, (&source{}).open); entropy.ErrorCode(err) != entropy.CodeInvalid {
+	if _, _, err := c.File(t.Context(), "../../etc/passwd", 4, (&source{}).open); entropy.ErrorCode(err) != entropy.CodeInvalid {
 		t.Fatalf("a path as hash: %v", err)
 	}
 }
@@ -91,7 +91,7 @@ func TestEviction(t *testing.T) {
 		t.Fatal(err)
 	}
 	get := func(s string) (string, func()) {
-		p, release, err := c.Get(t.Context(), hash(s), int64(len(s)), (&source{content: s}).open)
+		p, release, err := c.File(t.Context(), hash(s), int64(len(s)), (&source{content: s}).open)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -17,29 +17,11 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
-// RangeSource opens content by its hash, from an offset on.
-type RangeSource func(ctx context.Context, sha256 string, offset int64) (io.ReadCloser, error)
-
-// At adapts s to a RangeSource. It seeks if it can, and otherwise discards the bytes before offset.
-func (s Source) At(ctx context.Context, sha256 string, offset int64) (io.ReadCloser, error) {
-	r, err := s(ctx, sha256)
-	if err != nil || offset == 0 {
-		return r, err
-	}
-	if seeker, ok := r.(io.Seeker); ok {
-		_, err = seeker.Seek(offset, io.SeekStart)
-	} else {
-		_, err = io.CopyN(io.Discard, r, offset)
-	}
-	if err != nil {
-		r.Close()
-		return nil, err
-	}
-	return r, nil
-}
+// Source opens content by its hash, from an offset on.
+type Source func(ctx context.Context, sha256 string, offset int64) (io.ReadCloser, error)
 
 // fetch downloads a file into the cache. It keeps a large interrupted download, so that the next call resumes it.
-func (c *Cache) fetch(ctx context.Context, hash string, size int64, from RangeSource) error {
+func (c *Cache) fetch(ctx context.Context, hash string, size int64, from Source) error {
 	part := c.claimPart(hash + partSuffix)
 	defer c.releasePart(hash + partSuffix)
 	f, err := os.OpenFile(part, os.O_RDWR|os.O_CREATE, 0o600)
@@ -90,7 +72,7 @@ func (c *Cache) releasePart(name string) {
 }
 
 // download completes f and verifies it. It reports whether f had content before.
-func download(ctx context.Context, f *os.File, hash string, size int64, from RangeSource) (resumed bool, err error) {
+func download(ctx context.Context, f *os.File, hash string, size int64, from Source) (resumed bool, err error) {
 	h := sha256.New()
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return false, err
@@ -124,7 +106,7 @@ func download(ctx context.Context, f *os.File, hash string, size int64, from Ran
 }
 
 // readPack downloads a pack into memory and verifies it.
-func readPack(ctx context.Context, blob tree.Blob, from RangeSource) ([]byte, error) {
+func readPack(ctx context.Context, blob tree.Blob, from Source) ([]byte, error) {
 	r, err := from(ctx, blob.SHA256, 0)
 	if err != nil {
 		return nil, fmt.Errorf("fetch input %s: %w", blob.SHA256, err)

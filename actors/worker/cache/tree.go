@@ -39,7 +39,7 @@ const (
 // Tree returns the unpacked tree with the given hash. On a miss it calls manifest, which must return the verified
 // manifest, optionally followed by its modification times.
 // The tree remains until release is called and no workspace refers to it.
-func (c *Cache) Tree(ctx context.Context, hash string, manifest func() ([]byte, error), from RangeSource) (layer workspace.Layer, release func(), err error) {
+func (c *Cache) Tree(ctx context.Context, hash string, manifest func() ([]byte, error), from Source) (layer workspace.Layer, release func(), err error) {
 	if !core.ValidSHA256(hash) { // the hash becomes a file name
 		return "", nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a SHA-256", hash)
 	}
@@ -60,7 +60,7 @@ func (c *Cache) Tree(ctx context.Context, hash string, manifest func() ([]byte, 
 // unpacking is the state of a tree that is being unpacked into the cache.
 type unpacking struct {
 	c       *Cache
-	from    RangeSource
+	from    Source
 	dir     string          // destination of the files
 	earlier workspace.Layer // what an interrupted download of this tree has left, or ""
 	size    atomic.Int64
@@ -77,7 +77,7 @@ type packed struct {
 	mode         uint32
 }
 
-func (c *Cache) unpack(ctx context.Context, name string, text []byte, from RangeSource) (size int64, err error) {
+func (c *Cache) unpack(ctx context.Context, name string, text []byte, from Source) (size int64, err error) {
 	text, times := tree.CutTimes(text)
 	m, err := tree.Parse(text)
 	if err != nil {

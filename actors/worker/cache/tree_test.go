@@ -203,7 +203,7 @@ func TestTreesContinue(t *testing.T) {
 		m.AddInputs(inputs)
 		var served sync.WaitGroup
 		served.Add(len(inputs) - 1)
-		unpack := func(boot string, from RangeSource) error {
+		unpack := func(boot string, from Source) error {
 			c := openWith(t, Config{Dir: dir, Limit: 1 << 30, BootID: boot})
 			_, _, err := c.Tree(t.Context(), tree.Sum(m.Encode()), func() ([]byte, error) { return m.Encode(), nil }, from)
 			return err
