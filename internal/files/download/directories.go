@@ -11,6 +11,7 @@ const maxOpen = 64
 // directories creates the directories of a transfer, and keeps some open. That saves system calls, because os.Root opens
 // every component of a path on each call.
 type directories struct {
+	id    string   // begins the names of temporary files; see removeLeftovers
 	root  *os.Root // confines all paths and symbolic links
 	parts sync.Map // the directory and the hash of each part that a draft has claimed
 

@@ -96,7 +96,12 @@ type transfer struct {
 // missing, is corrupt or cannot be written, Files continues with the others and returns an error at the end. A mode
 // applies exactly for an artifact, and is subject to the umask for a change.
 func (c *Client) Files(ctx context.Context, root *os.Root, files []File, place func(i int, d *Draft) error) error {
-	t := &transfer{Client: c, dirs: &directories{root: root}, files: files, drafts: make([]Draft, len(files)), unflushed: make(chan *Draft, flush.Batch/2)}
+	if removeLeftovers(root); len(files) == 0 {
+		return nil
+	}
+	t := &transfer{Client: c, dirs: &directories{root: root, id: randomName()[:idLength]}, files: files, drafts: make([]Draft, len(files)),
+		unflushed: make(chan *Draft, flush.Batch/2)}
+	defer t.announce()()
 	defer t.dirs.close()
 	for i := range files {
 		t.drafts[i] = Draft{want: &files[i], dirs: t.dirs, done: make(chan struct{})}

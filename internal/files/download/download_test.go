@@ -265,3 +265,29 @@ func TestASmallFileIsCopiedUnlessTheCopyDiffers(t *testing.T) {
 		t.Errorf("with other content in the copies, placed %v: %v", placed, err)
 	}
 }
+
+// A killed transfer leaves its list unlocked. That of a running one is locked.
+func TestOnlyTheLeftoversOfAKilledTransferAreRemoved(t *testing.T) {
+	root, err := os.OpenRoot(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer root.Close()
+	killed, running, resumable := randomName()[:idLength], randomName()[:idLength], "out/"+tree.PartName(randomName())
+	part := func(id string) string { return "out/" + tree.PartName(id+randomName()[idLength:]) }
+	stays := map[string]bool{part(killed): false, tree.PartName(killed + listSuffix): false, part(running): true, resumable: true}
+	err = root.Mkdir("out", 0o700)
+	for name := range stays {
+		err = errors.Join(err, root.WriteFile(name, []byte("out"), 0o600))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer (&transfer{dirs: &directories{root: root, id: running}, files: []File{{Dir: "out"}}}).announce()()
+	removeLeftovers(root)
+	for name, want := range stays {
+		if _, err := root.Lstat(name); (err == nil) != want {
+			t.Errorf("%s: %v; want it to stay: %t", name, err, want)
+		}
+	}
+}

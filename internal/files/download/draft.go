@@ -64,7 +64,7 @@ func (d *Draft) hasPart() bool {
 // sibling returns the name of another temporary file in the same directory. An empty hash gives an unused one.
 func (d *Draft) sibling(sum string) string {
 	if sum == "" {
-		sum = tree.Sum([]byte(entropy.NewID()))
+		sum = d.dirs.id + randomName()[idLength:]
 	}
 	if d.dir == d.dirs.root {
 		return path.Join(d.want.Dir, tree.PartName(sum))
