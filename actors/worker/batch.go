@@ -84,8 +84,8 @@ func (s *session) takeLikePredecessors(a jobs.Assignment) {
 	s.take([]jobs.Assignment{a})
 }
 
-// startOf extracts from the control plane's reply the initial state of a shipped directory, which is a batch job's copy
-// of the submitter's directory. It returns nil if the reply has none.
+// startOf extracts from the control plane's reply the initial state of a job's copy of the submitter's directory.
+// It returns nil if the reply has none.
 func startOf(results *jobs.JobResults, err error) (start *shipped.Start, _ error) {
 	if entropy.ErrorCode(err) == entropy.CodeInvalid {
 		return &shipped.Start{Problem: entropy.AsError(err).Message}, nil
@@ -96,7 +96,7 @@ func startOf(results *jobs.JobResults, err error) (start *shipped.Start, _ error
 	return start, err
 }
 
-// planCopy writes the initial state of a batch job's copy of the submitter's directory to the workspace, where the
+// planCopy writes the initial state of a job's copy of the submitter's directory to the workspace, where the
 // supervisor reads it. If the files for that state no longer exist, the supervisor fails the job. Refusing the job
 // instead would leave it waiting for another worker.
 func (n *Node) planCopy(a *jobs.Assignment, results *jobs.JobResults, err error) error {

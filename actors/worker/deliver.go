@@ -11,7 +11,6 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -499,7 +498,7 @@ func (s *session) giveUp(r *result, why string) {
 	x := r.exit
 	x.Files = nil
 	c := &x.Completion
-	if c.Artifacts = nil; c.Outcome == jobs.OutcomeSucceeded || needsFiles(c) && shipped.Saved(&r.exit.Completion) {
+	if c.Artifacts = nil; c.Outcome == jobs.OutcomeSucceeded {
 		c.Outcome, c.Reason, c.Message, c.Result = jobs.OutcomeFailed, entropy.ReasonArtifact, handler.Cut(why), nil
 	} else {
 		c.Notes = append(slices.Clip(c.Notes), "its artifacts were not kept: "+why)

@@ -14,7 +14,6 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
-	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -31,7 +30,6 @@ const maxEarly = 16 << 20
 
 // stageEarly uploads a canceled job's artifacts up to maxEarly, because clients may read those as soon as the job has
 // ended. It returns the ones that it stored. The others follow the completion, which is also when errors are handled.
-// A batch job's directory is useful only as a whole, so it comes with the completion or follows entirely.
 func (s *session) stageEarly(r *result) []entropy.Artifact {
 	if r.reuploads > 0 || reasons.StoppedInUpload.In(r.exit.Completion.Message) {
 		return nil
@@ -44,8 +42,7 @@ func (s *session) stageEarly(r *result) []entropy.Artifact {
 			x.Files, c.Artifacts, room = append(x.Files, r.exit.Files[i]), append(c.Artifacts, a), room-a.Size
 		}
 	}
-	whole := shipped.Saved(&r.exit.Completion)
-	if whole && len(x.Files) < len(r.exit.Files) || len(s.hashArtifacts(x)) > 0 {
+	if len(s.hashArtifacts(x)) > 0 {
 		return nil
 	}
 	lost, finished := s.stageHashed(part)
@@ -53,7 +50,7 @@ func (s *session) stageEarly(r *result) []entropy.Artifact {
 	for i := range lost {
 		unstored[c.Artifacts[i].SHA256] = true
 	}
-	return slices.DeleteFunc(c.Artifacts, func(a entropy.Artifact) bool { return !finished || whole && len(lost) > 0 || unstored[a.SHA256] })
+	return slices.DeleteFunc(c.Artifacts, func(a entropy.Artifact) bool { return !finished || unstored[a.SHA256] })
 }
 
 // announceFiles changes a result's completion to tell the control plane whether files follow.

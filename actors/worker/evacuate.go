@@ -14,7 +14,6 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -284,8 +283,6 @@ func (j *evacuee) conclude(d *jobDelivery) {
 		j.Uploaded, j.Detail = true, "member 0 saved a checkpoint, which was uploaded"
 	case j.AwaitsSave:
 		j.Detail = "member 0 did not save in time; it may still save on SIGTERM, or else the job resumes from its previous checkpoint, if any"
-	case shipped.Saved(c):
-		j.Detail = "its directory was saved, and it continues with those files"
 	case d.continues && !j.saves:
 		j.Detail = "it continues with its files once they have arrived"
 	case !j.saves:

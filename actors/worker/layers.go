@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/recipe"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -33,8 +34,13 @@ const (
 // mounts reports whether the job's files should be mounted instead of copied.
 func (n *Node) mounts(spec *entropy.JobSpec) bool {
 	files, size := inputTotals(spec)
-	large := files >= mountFiles || size >= mountBytes || spec.TakesResults()
+	large := files >= mountFiles || size >= mountBytes || takesInputsFromJobs(spec)
 	return large && workspace.CanMount()
+}
+
+// takesInputsFromJobs reports whether a job has a dependency from --input-from.
+func takesInputsFromJobs(spec *entropy.JobSpec) bool {
+	return slices.ContainsFunc(spec.After, func(d entropy.Dependency) bool { return d.Into != "" && !slurm.IsResultDir(d.Into) })
 }
 
 // inputTotals returns the number and size of the files in a job's project and inputs.
@@ -150,26 +156,26 @@ func (n *Node) jobResults(ctx context.Context, a *jobs.Assignment) (jobs.JobResu
 // fetchInputLayer returns one layer with a job's input files, input trees and any results of other jobs that it uses as inputs.
 func (n *Node) fetchInputLayer(ctx context.Context, a *jobs.Assignment) (workspace.Layer, func(), error) {
 	var m tree.Manifest
-	inputs := a.Spec.Inputs
-	if a.Spec.TakesResults() {
+	inputs, trees := a.Spec.Inputs, a.Spec.InputTrees
+	if takesInputsFromJobs(&a.Spec) {
 		results, err := n.jobResults(ctx, a)
-		if shipped.Is(&a.Spec) || shipped.IsHere(&a.Spec) && err != nil {
+		if shipped.Continues(&a.Spec) && err != nil {
 			err = n.planCopy(a, &results, err)
 		}
 		if err != nil {
 			return "", nil, err
 		}
-		inputs = slices.Concat(inputs, results.Inputs)
+		inputs, trees = slices.Concat(inputs, results.Inputs), slices.Concat(trees, results.Trees)
 	}
 	if err := tree.AddInputsWithin(&m, inputs); err != nil {
 		return "", nil, err
 	}
 	key := m.Encode() // identifies the layer without downloading the trees' manifests
-	for _, t := range a.Spec.InputTrees {
+	for _, t := range trees {
 		key = fmt.Appendf(key, "t %s %s\n", t.SHA256, t.Path)
 	}
 	return n.cache.Tree(ctx, tree.Sum(append(key, "inputs"...)), func() ([]byte, error) {
-		for _, t := range a.Spec.InputTrees {
+		for _, t := range trees {
 			text, err := n.readManifest(ctx, t.SHA256)
 			if err != nil {
 				return nil, err
@@ -182,6 +188,8 @@ func (n *Node) fetchInputLayer(ctx context.Context, a *jobs.Assignment) (workspa
 				return nil, err
 			}
 		}
+		listed := map[string]bool{} // a batch job's tree may repeat its artifacts
+		m.Entries = slices.DeleteFunc(m.Entries, func(e tree.Entry) (repeated bool) { repeated, listed[e.Path] = listed[e.Path], true; return repeated })
 		return m.Encode(), nil
 	}, n.openBlob)
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
-// fetchStart returns the layer that a job's working directory starts with. That is its project and, for a --here job, the
-// changes of its earlier attempts and its dependencies.
+// fetchStart returns the layer that a job's working directory starts with. That is its project and, for a batch or --here job,
+// the changes of its earlier attempts and its dependencies.
 func (n *Node) fetchStart(ctx context.Context, a *jobs.Assignment) (workspace.Layer, func(), error) {
-	if a.Spec.Here == nil || !shipped.HasPredecessors(a) {
+	if !shipped.HasPredecessors(a) {
 		return n.fetchProject(ctx, a.Spec.Project)
 	}
 	results, err := n.jobResults(ctx, a)

@@ -17,8 +17,8 @@ type Artifact struct {
 	SHA256 string `json:"sha256"`
 	Size   int64  `json:"size"`
 	Mode   uint32 `json:"mode,omitempty"` // permission bits; 0 means 0644
-	// Replaces is the hash of the submitter's original file with this name. It is set only for a batch job that ran in
-	// a copy of the submitter's directory.
+	// Replaces is the hash of the submitter's original file with this name. Only the shipped batch jobs of
+	// release 0.6.0 and earlier have it.
 	Replaces string `json:"replaces,omitempty"`
 }
 

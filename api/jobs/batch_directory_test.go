@@ -25,11 +25,12 @@ func TestShippedJobNeedsTheFilesOfAllNodes(t *testing.T) {
 		"saved":      {End: EndPreempted, Reason: ReasonMember, Artifacts: file},
 		"lost":       {End: EndLost, Reason: ReasonLost},
 		"incomplete": {End: EndFailed, Reason: ReasonArtifact, Artifacts: file},
-		"too many":   {End: EndPreempted, Reason: ReasonMember, Artifacts: make([]Artifact, MaxJobArtifacts)},
+		"unsaved":    {End: EndFailed, Reason: ReasonWorkerError},
 	} {
 		second.EndedAt = &now
 		j := &Job{Spec: JobSpec{Batch: new(Batch), Project: new(Tree), Nodes: &Nodes{Most: 2, Launch: LaunchFirst}}, Lease: &Lease{AssignmentID: "a"},
-			Attempts: []Attempt{{AssignmentID: "a", Members: []JobMember{{End: EndSucceeded, EndedAt: &now, Artifacts: file}, second}}}}
+			Attempts: []Attempt{{AssignmentID: "a", Deliveries: []FileDelivery{{AssignmentID: "a", Pending: true}},
+				Members: []JobMember{{AssignmentID: "a", End: EndSucceeded, EndedAt: &now}, second}}}}
 		if end := j.conclude(fleetView{}, now).Events[0].Type; (end == JobSucceeded) != (name == "saved") {
 			t.Errorf("%s: %s", name, end)
 		}

@@ -68,9 +68,9 @@ func (c Complete) decide(j *Job, now time.Time) (Decision, error) {
 }
 
 // keepsFilesOnlyOnSuccess reports whether no files may follow an unsuccessful attempt. The worker discards the changes
-// of a job with Here, but its delivery still shows that the job ran in a copy.
+// of a batch job or one with Here, but its delivery still shows that the job ran in a copy.
 func (j *Job) keepsFilesOnlyOnSuccess(t *Attempt) bool {
-	return j.SpecOf(t).ArtifactsOn == ArtifactsOnSuccess && j.Spec.Here == nil
+	return j.SpecOf(t).ArtifactsOn == ArtifactsOnSuccess && j.Spec.Here == nil && !j.Spec.shipped()
 }
 
 // attemptsForgotten reports whether older attempts were dropped from the record.

@@ -132,7 +132,7 @@ func (j *Job) conclude(fleet fleetView, now time.Time) Decision {
 			c.Artifacts = nil
 		}
 	}
-	if why := j.unsavedMembers(t, len(c.Artifacts)); m.End == EndSucceeded && why != "" {
+	if why := j.unsavedMembers(t); m.End == EndSucceeded && why != "" {
 		c.Outcome, c.Reason, c.Message, c.Permanent = OutcomeFailed, ReasonArtifact, why, true
 	}
 	a := c.attrs()

@@ -178,7 +178,8 @@ func (s *JobSpec) validateSetup(bad plain.Report) {
 // JobResults lists the artifacts of other jobs that an assignment receives as inputs.
 type JobResults struct {
 	Inputs []Input `json:"inputs"`
-	// Directory tells the worker of a batch job how to rebuild the job's copy of the submitter's directory from Inputs.
+	Trees  []Tree  `json:"trees,omitempty"` // further inputs: the directories that batch jobs saved
+	// Directory tells the worker how to rebuild the job's copy of the submitter's directory.
 	// The format is internal.
 	Directory json.RawMessage `json:"directory,omitempty"`
 }

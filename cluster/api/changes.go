@@ -14,7 +14,7 @@ import (
 // could submit the changes as a project, and a worker could download them.
 func hideChanges(ctx context.Context, records rights.Records, j *entropy.Job) *entropy.Job {
 	who := core.PrincipalFrom(ctx)
-	if j == nil || redact.SeesAll(who) || rights.SharedWith(who, j) || len(j.Deliveries()) == 0 {
+	if j == nil || redact.SeesAll(who) || rights.SharedWith(who, j) || j.Spec.Batch != nil || len(j.Deliveries()) == 0 {
 		return j
 	}
 	if own, _ := rights.Owns(ctx, records, who, j); own {

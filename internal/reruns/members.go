@@ -50,11 +50,6 @@ func unreadable(array *entropy.Job) error {
 		array.ID, RetriesOf(array)).WithHint("pass the results to a child with --input-from, or use --original for the files of the first run")
 }
 
-// FollowMembers returns members, the result of [Members], with the error of [CheckLatest].
-func FollowMembers(ctx context.Context, _ Source, array *entropy.Job, members []*entropy.Job) ([]*entropy.Job, error) {
-	return members, CheckLatest(ctx, array, members)
-}
-
 // FollowMember returns the retry that supersedes an array member, or j if there is none.
 func FollowMember(ctx context.Context, service Source, j *entropy.Job) (*entropy.Job, error) {
 	if j.Spec.Array == nil || !j.State.Terminal() || j.State == entropy.Succeeded || jobs.OriginalFrom(ctx) {

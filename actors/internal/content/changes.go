@@ -1,6 +1,7 @@
 package content
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -20,15 +21,18 @@ func (s *Service) publishChanges(ctx context.Context, c *jobs.Completion) (missi
 
 // selectChanges resolves hashes to the blobs and manifests of a job's changes and projects.
 func (s *Service) selectChanges(ctx context.Context, j *entropy.Job, hashes []string) (list []entropy.Artifact, _ error) {
-	if err := s.checkOwner(ctx, j); err != nil {
-		return nil, err
+	private := s.checkOwner(ctx, j)
+	if private != nil && j.Spec.Batch == nil { // a batch job's changes are as open as its artifacts
+		return nil, private
 	}
 	var trees []*entropy.Tree
 	for _, d := range j.Deliveries() {
 		trees = append(trees, d.Changes)
 	}
 	for _, spec := range j.Specs() {
-		trees = append(trees, spec.Project)
+		if private == nil {
+			trees = append(trees, spec.Project)
+		}
 	}
 	blobs := make([][]string, len(trees)) // each is listed when it is first needed
 	known := func(hash string) bool {
@@ -48,7 +52,7 @@ func (s *Service) selectChanges(ctx context.Context, j *entropy.Job, hashes []st
 	gone := entropy.Errorf(entropy.CodeNotFound, "the files of job %s were pruned, or lack this content", j.ID)
 	for _, hash := range hashes {
 		if !known(hash) {
-			return nil, gone
+			return nil, cmp.Or(private, error(gone))
 		}
 		r, size, err := s.cfg.Store.Open(hash)
 		if entropy.ErrorCode(err) == entropy.CodeNotFound {

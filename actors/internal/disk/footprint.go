@@ -148,7 +148,7 @@ func (u *update) filesOf(j *entropy.Job) (f files) {
 	for _, d := range j.Deliveries() {
 		switch {
 		case d.Changes == nil || u.s.storedSize(d.Changes.SHA256, 1) == 0:
-		case j.Spec.Here == nil:
+		case j.Spec.Here == nil && j.Spec.Batch == nil:
 			f.Changes += d.Changes.Size
 		default:
 			f.Written += d.Changes.Size

@@ -16,15 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/human"
-	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/reruns"
-)
-
-// When versions of a file conflict, those that are not used are kept under other paths in the job's directory, up to
-// these limits.
-const (
-	maxAsideFiles = 1000
-	maxAsideBytes = 256 << 20
 )
 
 // A directory collects the files that a job starts with when it runs in a copy of the submitter's directory.
@@ -36,7 +28,8 @@ type directory struct {
 	earlier []string // hashes of the directory snapshots that were uploaded with the job's dependencies
 }
 
-// directoryResults returns the files of an earlier attempt of a batch or --here job, or else those of its dependencies.
+// directoryResults returns the tree that a batch or --here job starts with: its project, with the changes of an earlier
+// attempt or else those of its dependencies.
 func (s *Service) directoryResults(ctx context.Context, j *entropy.Job, id entropy.AssignmentID) (results jobs.JobResults, err error) {
 	assignment := j.AssignmentOf(id)
 	if !shipped.HasPredecessors(&assignment) {
@@ -47,22 +40,15 @@ func (s *Service) directoryResults(ctx context.Context, j *entropy.Job, id entro
 		j.Spec = *j.LiveSpec()
 	}
 	d := &directory{Service: s, job: j}
-	if d.merge.Store = d; j.Spec.Here != nil {
-		return d.hereResults(ctx)
+	d.merge.Store = d
+	if err = d.load(ctx); err == nil && len(d.start.Entries) > 0 {
+		d.start.InCopy = true
+		d.noteUnfinished()
+		d.start.Tree, err = d.startTree(ctx)
 	}
-	if err := d.load(ctx); err != nil {
-		return results, err
+	if err == nil {
+		results.Directory, err = json.Marshal(d.start)
 	}
-	dir := slurm.ResultRoot(shipped.Dependencies(&assignment.Spec)[0].Into)
-	results.Inputs = []entropy.Input{{Path: dir, Dir: true}}
-	for _, e := range d.start.Entries {
-		if a := e.Source; a != nil && len(s.store.Missing([]string{a.SHA256})) > 0 {
-			return results, d.gone(ctx, a.Job)
-		} else if a != nil {
-			results.Inputs = append(results.Inputs, entropy.Input{Path: dir + "/" + e.Path, SHA256: a.SHA256, Size: a.Size, Mode: a.Mode})
-		}
-	}
-	results.Directory, err = json.Marshal(d.start)
 	return results, err
 }
 
@@ -72,7 +58,7 @@ func (d *directory) load(ctx context.Context) (err error) {
 	}
 	saved := d.lastSaved(d.job)
 	if saved != nil {
-		err = d.merge.AddAttempt(ctx, d.job, saved)
+		err = d.merge.AddAttempt(ctx, d.job, saved, false)
 	} else {
 		d.merge.Skip(d.job.Parent()) // the job's snapshot already has the parent's files, so merge them only for a dependency
 		err = cmp.Or(d.addDependencies(ctx), d.addRetried(ctx, d.job))
@@ -80,10 +66,9 @@ func (d *directory) load(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	state, losers := d.merge.Result()
+	state := d.merge.Result()
 	state.Conflicts = append(d.start.Conflicts, state.Conflicts...)
 	d.start.State, d.start.Notes = state, append(d.start.Notes, d.merge.Notes...)
-	d.keepAside(losers)
 	if old := d.job.SpecOf(saved).Project; old != nil && old.SHA256 != d.job.Spec.Project.SHA256 { // an edit has replaced the project
 		d.earlier = append(d.earlier, old.SHA256)
 		return d.yieldToProject()
@@ -129,7 +114,7 @@ func (d *directory) addDependency(ctx context.Context, dependency entropy.Depend
 	}
 	saved, _ := shipped.LastSaved(up)
 	d.start.InCopy = d.start.InCopy || saved != nil
-	return cmp.Or(checkComplete(up), d.merge.Add(ctx, up), d.reportRetries(ctx, dependency, up))
+	return cmp.Or(checkComplete(up), d.merge.Add(ctx, up, up.ID != dependency.Job), d.reportRetries(ctx, dependency, up))
 }
 
 // predatesEdit reports whether a dependency ran a snapshot that an edit sent after this job's own was taken.
@@ -196,10 +181,10 @@ func (d *directory) addRetried(ctx context.Context, j *entropy.Job) error {
 	if saved := d.lastSaved(old); saved == nil {
 		return d.addRetried(ctx, old)
 	}
-	if p := old.SpecOf(old.LastAttempt()).Project; p != nil && old.Spec.Here != nil { // a retry can have a new project
+	if p := old.SpecOf(old.LastAttempt()).Project; p != nil { // a retry can have a new project
 		d.earlier = append(d.earlier, p.SHA256)
 	}
-	return d.merge.Add(ctx, old)
+	return d.merge.Add(ctx, old, false)
 }
 
 // lastSaved returns the attempt whose saved files the job's next run starts from, or nil. It also records in d.start
@@ -214,28 +199,6 @@ func (d *directory) lastSaved(j *entropy.Job) *entropy.Attempt {
 	}
 	d.start.InPlace = d.start.InPlace || shipped.RanInPlace(j)
 	return saved
-}
-
-func (d *directory) keepAside(losers []shipped.Entry) {
-	var size int64
-	kept := map[string]bool{}
-	for i := range d.start.Entries {
-		kept[d.start.Entries[i].Path] = true
-	}
-	losers = slices.DeleteFunc(losers, func(e shipped.Entry) bool { return kept[e.Path] })
-	for i, e := range losers {
-		if size += e.Source.Size; i == maxAsideFiles || size > maxAsideBytes {
-			command := "artifacts ls"
-			if d.job.Spec.Here != nil {
-				command = "job"
-			}
-			d.start.Conflicts = append(d.start.Conflicts, fmt.Sprintf(
-				"%s of these conflicts stay with the jobs that wrote them, such as %s: see entropy %s %s",
-				human.Count(len(losers)-i, "version"), e.Source.Name, command, e.Source.Job))
-			return
-		}
-		d.start.Entries = append(d.start.Entries, e)
-	}
 }
 
 // yieldToProject gives precedence to the project, the snapshot of the submitter's directory. It drops earlier jobs'
@@ -264,7 +227,7 @@ func (d *directory) yieldToProject() error {
 				emptied[dir] = project[dir] == nil
 			}
 		case own != nil && own.Version() == e.Version(): // same content: drop the entry only if the submitter made the file executable
-			return e.Source != nil && e.Source.Replaces != own.SHA256 && executable[e.Path] && e.Source.Perm()&0o100 == 0
+			return e.Source != nil && executable[e.Path] && e.Source.Perm()&0o100 == 0
 		case own == nil || e.Supersedes(own):
 			return false
 		case e.Source != nil:
@@ -339,11 +302,15 @@ func (d *directory) reportUnseen(files []shipped.Entry) {
 	names := make([]string, len(files))
 	for i := range files {
 		names[i] = fmt.Sprintf("%s (job %s)", files[i].Path, files[i].Writer)
-		files[i].Path = files[i].AsidePath()
+		files[i] = files[i].SetAside()
 	}
 	d.start.Conflicts = append(d.start.Conflicts, fmt.Sprintf("conflict: in job %s, the submitted version is used, and not that of an earlier job, for %s; see %s",
 		shipped.Name(d.job), human.Some(names, 5), files[0].Path))
-	d.keepAside(files)
+	taken := map[string]bool{}
+	for i := range d.start.Entries {
+		taken[d.start.Entries[i].Path] = true
+	}
+	d.start.Entries = append(d.start.Entries, slices.DeleteFunc(files, func(e shipped.Entry) bool { return taken[e.Path] })...)
 }
 
 // Jobs implements shipped.Store.
@@ -394,7 +361,7 @@ func (d *directory) Open(ctx context.Context, file *shipped.Source) (io.ReadClos
 	return r, err
 }
 
-// gone is like [Gone], but its message refers to the job by the name that sbatch users see.
+// gone is like [Gone], but its message refers to the job by its number.
 func (d *directory) gone(ctx context.Context, id entropy.JobID) error {
 	if r, _, err := d.store.Open(tree.Sum(nil)); err == nil {
 		r.Close()
@@ -405,13 +372,10 @@ func (d *directory) gone(ctx context.Context, id entropy.JobID) error {
 	if j, err := d.jobs.Find(ctx, id); err == nil && j.TenantName() == d.job.TenantName() {
 		name = shipped.Name(j)
 	}
-	if d.job.Spec.Here != nil {
-		return changesGone(name)
-	}
 	return filesGone(name)
 }
 
 func filesGone(job string) error {
 	return entropy.Errorf(entropy.CodeInvalid, "it needs the files of job %s, which were deleted or pruned; "+
-		"submit both jobs again with sbatch, or only this one without --dependency if you have fetched the files", job)
+		"submit both jobs again, or only this one without the dependency if you have fetched the files", job)
 }

@@ -2,7 +2,6 @@ package results
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
@@ -18,28 +17,15 @@ import (
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
-// hereResults returns the tree that a --here job starts with: its project with the changes of its predecessors.
-func (d *directory) hereResults(ctx context.Context) (results jobs.JobResults, err error) {
-	d.merge.ReadTree = d.readTree
-	if err = d.load(ctx); err == nil && len(d.start.Entries) > 0 {
-		d.start.InCopy = true
-		d.noteUnfinished()
-		d.start.Tree, err = d.startTree(ctx)
-	}
-	if err == nil {
-		results.Directory, err = json.Marshal(d.start)
-	}
-	return results, err
-}
-
-// noteUnfinished warns of the files that the job inherits from unsuccessful jobs, unless it is made to continue their work.
+// noteUnfinished warns of the files that the job inherits from unsuccessful jobs, unless it is made to continue
+// their work, as a batch job is.
 func (d *directory) noteUnfinished() {
-	if d.job.Spec.Checkpoint != nil || d.job.Spec.Actor {
+	if d.job.Spec.Checkpoint != nil || d.job.Spec.Actor || d.job.Spec.Batch != nil {
 		return
 	}
 	var names []string
 	for i := range d.start.Entries {
-		if e := &d.start.Entries[i]; e.Failed && e.Kind == tree.File && !e.IsCopy() && !shipped.IsCache(e.Path) {
+		if e := &d.start.Entries[i]; e.Failed && e.Kind == tree.File && shipped.FolderOf(e.Path) == "" && !shipped.IsCache(e.Path) {
 			names = append(names, fmt.Sprintf("%s (job %s)", e.Path, e.Job()))
 		}
 	}
@@ -134,14 +120,6 @@ func (d *directory) readBlob(sum string, use func(io.Reader) error) error {
 	return use(r)
 }
 
-func (d *directory) readTree(j *entropy.Job, t *entropy.Attempt, files *jobs.FileDelivery) (shipped.State, error) {
-	s, err := shipped.ReadTree(j, t, files, d.readBlob)
-	if entropy.ErrorCode(err) == entropy.CodeNotFound {
-		err = changesGone(shipped.Name(j))
-	}
-	return s, err
-}
-
 // mayInherit reports whether the job may start with the files of another job of its tenant. A --here job takes only
 // those of its owner and directory, and no other job takes those of a --here job, which are private.
 func (d *directory) mayInherit(ctx context.Context, up *entropy.Job) (bool, error) {
@@ -209,9 +187,4 @@ func checkComplete(up *entropy.Job) error {
 		}
 	}
 	return nil
-}
-
-func changesGone(job string) error {
-	return entropy.Errorf(entropy.CodeInvalid, "it needs the files of job %s, which were pruned or deleted; "+
-		"submit both jobs again, or only this one without --after if you have fetched the files", job)
 }

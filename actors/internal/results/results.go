@@ -4,6 +4,7 @@ package results
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strconv"
 	"time"
 
@@ -12,6 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/format/reasons"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -47,21 +50,25 @@ func (s *Service) JobResults(ctx context.Context, held entropy.Held) (results jo
 	if err != nil {
 		return results, err
 	}
+	return s.awaitResults(ctx, j, held.AssignmentID)
+}
+
+func (s *Service) results(ctx context.Context, j *entropy.Job, id entropy.AssignmentID) (results jobs.JobResults, err error) {
 	var sources []resultSource
-	results, err = s.awaitDirectory(ctx, j, held.AssignmentID)
+	results, err = s.directoryResults(ctx, j, id)
 	for i := 0; i < len(j.Spec.After) && err == nil; i++ {
 		d := j.Spec.After[i]
-		if d.Into != "" {
+		if d.Into != "" && !slurm.IsResultDir(d.Into) {
 			results.Inputs = append(results.Inputs, entropy.Input{Path: d.Into, Dir: true})
-		}
-		if d.Into != "" && slurm.ResultDepth(d.Into) == 0 {
 			var more []resultSource
 			more, err = s.resultSources(ctx, j.TenantName(), d)
 			sources = append(sources, more...)
 		}
 	}
 	for i := 0; i < len(sources) && err == nil; i++ {
-		results.Inputs, err = s.appendArtifacts(results.Inputs, sources[i])
+		if results.Inputs, err = s.appendArtifacts(results.Inputs, sources[i]); err == nil {
+			results.Trees, err = s.appendChanges(ctx, results.Trees, sources[i])
+		}
 	}
 	if err != nil {
 		return jobs.JobResults{}, err
@@ -78,7 +85,7 @@ type resultSource struct {
 
 // Gone returns the error for a dependency whose results no longer exist.
 func Gone(d entropy.Dependency) error {
-	if slurm.ResultDepth(d.Into) > 0 {
+	if slurm.IsResultDir(d.Into) {
 		return filesGone(string(d.Job))
 	}
 	return gone(d.Job)
@@ -129,7 +136,7 @@ func (s *Service) resultSources(ctx context.Context, tenant string, d entropy.De
 	}
 	for i := 0; i < len(members) && err == nil; i++ {
 		switch m := members[i]; {
-		case m.Current.State == entropy.Succeeded || d.On == jobs.OnEnd && slurm.ResultDepth(d.Into) > 0:
+		case m.Current.State == entropy.Succeeded || d.On == jobs.OnEnd && slurm.IsResultDir(d.Into):
 			sources = append(sources, resultSource{m.Current, d.Into + "/" + strconv.Itoa(m.Index), m.Current.Artifacts})
 		case d.On != jobs.OnEnd:
 			err = entropy.Errorf(entropy.CodeInvalid, "the results of array %s are an input, but its member %d is %s", source.ID, m.Index, m.Current.State)
@@ -167,4 +174,30 @@ func (s *Service) appendArtifacts(inputs []entropy.Input, source resultSource) (
 		inputs = append(inputs, entropy.Input{Path: source.dir + "/" + a.Name, SHA256: a.SHA256, Size: a.Size, Mode: a.Mode})
 	}
 	return inputs, nil
+}
+
+// appendChanges adds the trees in which the nodes of a successful batch job saved their directory.
+func (s *Service) appendChanges(ctx context.Context, trees []entropy.Tree, source resultSource) ([]entropy.Tree, error) {
+	j, t := source.job, source.job.LastAttempt()
+	if !shipped.Is(&j.Spec) || j.State != entropy.Succeeded || t == nil || len(t.Deliveries) == 0 {
+		return trees, nil
+	}
+	if w, _ := s.cluster.Worker(entropy.WorkerID(core.PrincipalFrom(ctx).Name)); w.Level() < jobs.TreeLevel {
+		return nil, entropy.Errorf(entropy.CodeConflict, "%s: those of job %s need a newer worker", reasons.TransitWait, shipped.Name(j))
+	}
+	if err := cmp.Or((&directory{Service: s}).checkArrived(j), checkComplete(j)); err != nil {
+		return nil, err
+	}
+	byRank := func(a, b jobs.FileDelivery) int { return t.Member(a.AssignmentID) - t.Member(b.AssignmentID) }
+	for _, d := range slices.SortedFunc(slices.Values(t.Deliveries), byRank) {
+		if d.Changes == nil || len(s.store.Missing([]string{d.Changes.SHA256})) > 0 {
+			return nil, gone(j.ID)
+		}
+		files := *d.Changes
+		if files.Path = source.dir; t.Member(d.AssignmentID) > 0 {
+			files.Path += "/member-" + strconv.Itoa(t.Member(d.AssignmentID))
+		}
+		trees = append(trees, files)
+	}
+	return trees, nil
 }

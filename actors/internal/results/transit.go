@@ -21,10 +21,10 @@ const (
 	successGrace = 24 * time.Hour
 )
 
-// awaitDirectory is like directoryResults, but waits briefly for files in transit.
-func (s *Service) awaitDirectory(ctx context.Context, j *entropy.Job, id entropy.AssignmentID) (jobs.JobResults, error) {
+// awaitResults is like results, but waits briefly for files in transit.
+func (s *Service) awaitResults(ctx context.Context, j *entropy.Job, id entropy.AssignmentID) (jobs.JobResults, error) {
 	for poll := 0; ; poll++ {
-		results, err := s.directoryResults(ctx, j, id)
+		results, err := s.results(ctx, j, id)
 		if err == nil || !reasons.TransitWait.In(err.Error()) || poll == transitPolls || retry.Sleep(ctx, 8*time.Millisecond<<poll) != nil {
 			return results, err
 		}

@@ -8,10 +8,11 @@ import (
 	"syscall"
 
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
-	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // copyDir is where a batch job's changed working files are collected before they are added to a checkpoint.
@@ -52,8 +53,7 @@ func (d Dir) copyDirectory(work *os.Root, running *jobcopy.Running, limit int64)
 	defer to.Close()
 	tooLarge := errors.New("the checkpoint would exceed checkpoint.max_size, or have too many files")
 	owner, room := d.owner(), limit
-	written := func(info fs.FileInfo) bool { return system.FileOf(info).Changed.After(running.Placed) }
-	if err := running.Snapshot(to, written, func(info fs.FileInfo) error {
+	if err := undeclared.Snapshot(workspace.At(d.work), running, to, func(info fs.FileInfo) error {
 		if owner >= 0 && int(info.Sys().(*syscall.Stat_t).Uid) != owner {
 			return errors.New("it belongs to another user")
 		}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/actors/worker/internal/filetest"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
-	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 )
 
 func TestSalvageKeepsOnlyTheSyncedCheckpoint(t *testing.T) {
@@ -67,10 +67,11 @@ func TestOlderCheckpointsStayIfTheNewestCannotBeTaken(t *testing.T) {
 }
 
 func TestATooLargeCopyLeavesTheCheckpointAsItWas(t *testing.T) {
-	a, copied := newAttempt(t, 0), t.TempDir()
+	a := newAttempt(t, 0)
+	copied := workspace.At(a.dir.work).Scratch()
 	files := filetest.Tree{"a": "fits", "b": strings.Repeat("x", 2000)}
 	filetest.Write(t, copied, files)
-	filetest.Must(t, jobcopy.Checkpointed.Write(a.dir.work, &jobcopy.Running{Copy: shipped.Copy{Names: []string{copied}}}))
+	filetest.Must(t, jobcopy.Checkpointed.Write(a.dir.work, &jobcopy.Running{Names: []string{copied}}))
 	a.mark("1", map[string]string{"model": "weights"})
 	filetest.Must(t, a.dir.take("1"))
 	if a.dir.addDirectory("1", 1000) == nil {

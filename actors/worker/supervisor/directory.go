@@ -76,7 +76,7 @@ type directory struct {
 
 	placed time.Time     // see workspace.Wanted.Placed
 	view   *ownpath.View // nil unless the job is from sbatch or --here
-	copy   *jobdir.Copy  // its copy of the submitter's directory; nil unless that copy's state is saved
+	copy   *jobdir.Copy  // its copy of the submitter's directory; nil unless it is a batch job that runs in one
 }
 
 // stampProject records the time at which the project's files were in place, so that files written later count as the
@@ -113,12 +113,9 @@ func (d *directory) restoreCopy(c *jobs.Completion, log io.Writer) (err error) {
 		return nil
 	}
 	d.copy, err = jobdir.Restore(jobdir.Config{Attempt: d.item.attempt(), Source: batch.Source(&d.item.Assignment),
-		Workspace: d.place.dir, Plan: &d.place.plan, Alias: d.place.shared, OwnPaths: d.view.Paths(), Placed: d.placed}, c)
+		Workspace: d.place.dir, Plan: &d.place.plan, Aliases: append(d.view.Paths(), d.place.shared), Placed: d.placed}, c)
 	if err != nil && !errors.As(err, new(jobdir.PermanentError)) {
 		return workerFault(err)
-	}
-	if d.copy != nil {
-		d.placed = d.copy.Placed // later on the nodes after the first, which do not save restored files
 	}
 	return err
 }

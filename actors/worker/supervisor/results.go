@@ -12,7 +12,6 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -32,22 +31,20 @@ type results struct {
 // collect gathers a run's artifacts. If it returns an error, the run has failed.
 func (s *results) collect(x *spool.Exit) error {
 	spec := &s.item.Assignment.Spec
-	if len(spec.Artifacts) == 0 && !s.item.inCopy() && (s.place.untouched || s.place.dir.NoArtifacts()) {
+	if len(spec.Artifacts) == 0 && (s.place.untouched || s.place.dir.NoArtifacts()) {
 		return nil
 	}
 	w := workspace.Wanted{Workdir: s.place.workdir(), Artifacts: s.place.dir.Artifacts(), Shared: s.item.Assignment.SharedArtifacts,
-		Placed: s.directory.placed, Written: s.item.inCopy()}
+		Placed: s.directory.placed}
 	if spec.HasInputs() {
 		w.Inputs = s.place.dir.Inputs()
 	}
 	if spec.Cwd == "" {
 		w.Given = spec.Inputs
 	}
-	if s.place.plan.InWorkdir && (len(spec.Artifacts) > 0 || w.Written) {
+	if s.place.plan.InWorkdir && len(spec.Artifacts) > 0 {
 		w.Given, _ = s.place.plan.Given() // on error, wildcards also collect the unchanged input files
-		w.Given = append(w.Given, s.directory.copy.Inherited()...)
 	}
-	s.directory.copy.PreventLosses(&x.Completion)
 	if w.Names = map[string]string{}; s.contained {
 		w.Names = map[string]string{boxWork: s.place.dir.Scratch(), boxRoot + "artifact": w.Artifacts, boxRoot + "input": s.place.dir.Inputs()}
 	}
@@ -72,16 +69,10 @@ func (s *results) collect(x *spool.Exit) error {
 		defer stop()
 		if err := s.gather(limited, x, w); err != nil {
 			c.Notes = append(c.Notes, "its artifacts could not be listed: "+err.Error())
-			return nil
 		}
-		s.directory.copy.Save(limited, x)
 		return nil
 	}
-	if err != nil {
-		return err
-	}
-	s.directory.copy.Save(ctx, x)
-	return nil
+	return err
 }
 
 // canceledSearch limits the search for artifacts after a cancel has interrupted their collection.
@@ -103,9 +94,9 @@ func (s *results) listUndeclared(x *spool.Exit, prepared time.Time) {
 	discards := spec.ArtifactsOn == jobs.ArtifactsOnSuccess && c.Outcome != jobs.OutcomeSucceeded
 	var err error
 	switch {
-	case s.place.untouched || s.item.inCopy():
+	case s.place.untouched:
 	case spec.Cwd != "" && (!s.place.tempHome || dirid.Placement(spec) != nil): // the files stay where it wrote them
-	case discards && spec.Here == nil:
+	case discards && dirid.Placement(spec) == nil:
 	case discards && !collect.SavesCopy(spec, c):
 		x.Changes, err = true, undeclared.Discard(s.place.dir)
 	case s.place.plan.Project != "":
@@ -128,8 +119,10 @@ func (s *results) listChanges(x *spool.Exit, placed time.Time) (err error) {
 			c.Notes = append(c.Notes, cut("warning: files in its temporary home are lost: "+err.Error()))
 		}
 	}
-	start := changes.Start{Placed: placed, Continued: here, Aliases: append(s.directory.view.Paths(), s.place.shared),
-		Committed: func(dir string) { committed = append(committed, dir) }}
+	start := s.directory.copy.Start()
+	start.Placed, start.Continued, start.Aliases = placed, here || s.item.inCopy(), append(s.directory.view.Paths(), s.place.shared)
+	start.Committed = func(dir string) { committed = append(committed, dir) }
+	start.Incomplete = func(problem string) { s.directory.copy.FailIfIncomplete(c, problem) }
 	if here && s.directory.view.Path() == "" { // the copy is not at the submitter's path
 		start.HasPath = func(name string) { withPath = append(withPath, name) }
 	}

@@ -296,6 +296,7 @@ func (r *run) execute(x *spool.Exit) error {
 func (r *run) listResults(x *spool.Exit, prepared time.Time) {
 	r.place.untouched = r.place.leftNoTrace(r.tree, r.diagnosis.left)
 	s := results{e: r.e, item: &r.item, place: &r.place, directory: &r.directory, stop: &r.stopState, contained: r.box != nil}
+	r.directory.copy.PreventLosses(&x.Completion)
 	if err := s.collect(x); err != nil {
 		r.broken(&x.Completion, err)
 	}

@@ -16,7 +16,7 @@ type Wanted = collect.Wanted
 // Gather adds the artifacts in the directories of w to a run's exit. An error means that ctx ended; the exit is then
 // unchanged.
 func Gather(ctx context.Context, x *spool.Exit, spec *entropy.JobSpec, w Wanted) (err error) {
-	if len(spec.Artifacts) == 0 && !w.Written && w.Artifacts != "" && pristine.Empty(w.Artifacts) {
+	if len(spec.Artifacts) == 0 && w.Artifacts != "" && pristine.Empty(w.Artifacts) {
 		return context.Cause(ctx) // most runs leave nothing, and this check is cheaper than a search
 	}
 	x.Files, err = collect.Gather(ctx, &x.Completion, spec, w, nil)

@@ -134,6 +134,9 @@ type Dir struct {
 	shared      bool // it is in the directory for jobs that run under other accounts
 }
 
+// At returns the existing workspace at a path.
+func At(path string) Dir { return Dir{path: path} }
+
 // Path returns the path of the workspace.
 func (d Dir) Path() string { return d.path }
 

@@ -2,6 +2,7 @@ package changes
 
 import (
 	"cmp"
+	"context"
 	"os"
 	"path"
 	"path/filepath"
@@ -30,35 +31,103 @@ func ArtifactAttempt(j *entropy.Job) (number int) {
 	return number
 }
 
-// addArtifacts lists the artifacts of a finished job in a folder, except those that are among its changes, or that it
-// wrote in the user's directory itself.
-func (l *listing) addArtifacts(j *entropy.Job, folder string, changed []*change) {
-	q := entropy.ArtifactQuery{Attempt: ArtifactAttempt(j)}
-	files, _ := q.Select(j) // the attempt exists
-	if len(files) == 0 {
+// artifactsOf returns the artifacts of an attempt as entries.
+func artifactsOf(j *entropy.Job, attempt int) (entries []shipped.Entry, _ error) {
+	files, err := new(entropy.ArtifactQuery{Attempt: attempt}).Select(j)
+	for i, a := range files {
+		entries = append(entries, shipped.Entry{Kind: tree.File, Path: a.Name, SHA256: a.SHA256, Writer: shipped.Name(j), Batch: j.Spec.Batch != nil,
+			Failed: j.State != entropy.Succeeded, At: *cmp.Or(j.FinishedAt, &j.CreatedAt), Source: &shipped.Source{Artifact: a, Job: j.ID, Attempt: attempt, Index: i}})
+	}
+	return entries, err
+}
+
+// addArtifacts lists the artifacts of a finished job, except those that are among its changes, or that it wrote in the
+// user's directory itself. Those of an array's member go into a folder if it has succeeded, and otherwise aside.
+func (l *listing) addArtifacts(j *entropy.Job, folder string) {
+	if saved, _ := shipped.LastSaved(j); saved != nil && shipped.InArtifacts(j, saved) {
 		return
 	}
-	listed := map[[2]string]bool{}
-	for _, c := range changed {
-		listed[[2]string{c.Path, c.SHA256}] = true
-	}
-	inPlace, failed := l.ownDir != "" && shipped.RanInPlace(j), j.State != entropy.Succeeded
-	for i, a := range files {
-		name := path.Join(folder, a.Name)
+	entries, _ := artifactsOf(j, ArtifactAttempt(j)) // the attempt exists
+	inPlace := l.ownDir != "" && shipped.RanInPlace(j)
+	for _, e := range entries {
+		listed := func(name string) bool {
+			return slices.ContainsFunc(l.writes.Of(name), func(w *shipped.Entry) bool { return w.SHA256 == e.SHA256 })
+		}
 		switch {
-		case slices.Contains(poolFiles, a.Name) || listed[[2]string{withoutNode(j, a.Name), a.SHA256}] || inPlace && exists(l.ownDir, a.Name):
-		case slices.ContainsFunc(l.byPath[a.Name], func(c *change) bool { return c.SHA256 == a.SHA256 }): // the job inherited it
+		case slices.Contains(poolFiles, e.Path) || listed(e.Path) || listed(withoutNode(j, e.Path)) || inPlace && exists(l.ownDir, e.Path):
+			continue
 		case l.Brief:
-			l.omitted = l.omitted || !exists(l.ownDir, a.Name)
+			l.omitted = l.omitted || !exists(l.ownDir, e.Path)
+			continue
+		case e.Failed && folder != "":
+			if e = e.SetAside(); listed(e.Path) {
+				continue
+			}
+		case e.Failed && !slices.Contains(l.failed, e.Writer):
+			l.failed = append(l.failed, e.Writer)
 		default:
-			c := &change{from: j, Entry: shipped.Entry{Kind: tree.File, Path: name, SHA256: a.SHA256, Writer: shipped.Name(j), Failed: failed,
-				At: *cmp.Or(j.FinishedAt, &j.CreatedAt), Source: &shipped.Source{Artifact: a, Job: j.ID, Attempt: q.Attempt, Index: i}}}
-			l.own, l.byPath[name] = append(l.own, c), append(l.byPath[name], c)
-			if failed && !slices.Contains(l.failed, shipped.Name(j)+c.member()) {
-				l.failed = append(l.failed, shipped.Name(j)+c.member())
+			e.Path = path.Join(folder, e.Path)
+		}
+		l.artifacts = append(l.artifacts, &change{Entry: e, from: j})
+	}
+}
+
+// Artifacts returns the artifacts of an attempt; 0 means the job's result. For a batch job, they include the files that
+// it saved with its directory.
+func Artifacts(ctx context.Context, service entropy.Service, j *entropy.Job, attempt int) ([]shipped.Entry, error) {
+	entries, err := artifactsOf(j, attempt)
+	i := slices.IndexFunc(j.Attempts, func(t entropy.Attempt) bool { return t.Number == attempt })
+	t, _ := shipped.LastSaved(j)
+	if i >= 0 {
+		t = &j.Attempts[i]
+	}
+	if err != nil || !shipped.Is(&j.Spec) || t == nil || shipped.InArtifacts(j, t) || j.FilesDeletedAt != nil {
+		return entries, err
+	}
+	l, names := newListing(service, Observer{Notef: func(string, ...any) {}}), map[string]bool{}
+	states, err := l.readAttempt(ctx, j, t)
+	for i := range states {
+		l.addState(j, t, &states[i])
+	}
+	for _, e := range entries {
+		names[e.Path] = true
+	}
+	all, _ := l.changes()
+	for _, c := range all {
+		if c.Kind == tree.File && !names[c.Path] {
+			entries = append(entries, c.Entry)
+		}
+	}
+	return entries, cmp.Or(err, l.missing)
+}
+
+// Place writes some [Artifacts] of jobs into dir, at the entries' paths, by the rules of [Fetch]. It also returns those that were there.
+func Place(ctx context.Context, service entropy.Service, dir string, jobs []*entropy.Job, entries [][]shipped.Entry, o Observer) (_ []Written, err error) {
+	f := newFetcher(service, o)
+	if f.dir, err = OpenDirectory(dir); err != nil {
+		return nil, err
+	}
+	f.dir.recovery = (&recovery{remote: f.remote}).command
+	var needed []*change
+	var present []Written
+	for i, j := range jobs {
+		for _, e := range entries[i] {
+			switch c := (&change{Entry: e, from: j}); {
+			case f.unwritable.refuses(&e):
+			case !filepath.IsLocal(e.Path):
+				f.lack(entropy.Errorf(entropy.CodeInvalid, "artifact %q would be written outside the output directory", e.Path))
+			case f.dir.has(ctx, c):
+				present = append(present, Written{f.dir.placed[e.SHA256], &e.Source.Artifact})
+			default:
+				needed = append(needed, c)
 			}
 		}
 	}
+	f.dir.written = present
+	f.lack(f.unwritable.err())
+	err = f.either(f.downloadAll(ctx, needed), f.missing)
+	f.summarize()
+	return f.written, err
 }
 
 // withoutNode returns the path that an artifact had on its node, for a multi-node job.

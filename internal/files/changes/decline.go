@@ -1,6 +1,7 @@
 package changes
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -11,7 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
-// Decline keeps a --here job from inheriting the files that the user fetched into dir, and then changed or deleted. To the
+// Decline keeps a batch or --here job from inheriting the files that the user fetched into dir, and then changed or deleted. To the
 // control plane, a deleted or reverted file looks like one that was never fetched. If they are too many for a spec, it
 // declines none, and returns their number.
 func Decline(ctx context.Context, service entropy.Service, spec *entropy.JobSpec, dir string) (tooMany int, _ error) {
@@ -25,7 +26,7 @@ func Decline(ctx context.Context, service entropy.Service, spec *entropy.JobSpec
 	defer d.root.Close()
 	var changed []shipped.Entry
 	for name, f := range d.record.latest {
-		if _, job, _ := strings.Cut(f.owner, "-"); d.version(ctx, name) != f.version {
+		if _, job, _ := strings.Cut(f.owner, "-"); cmp.Or(d.version(ctx, name), deleted) != f.version {
 			changed = append(changed, shipped.Entry{Kind: tree.File, Path: name, SHA256: f.version, Writer: job, At: time.UnixMilli(f.ended)})
 		}
 	}
@@ -44,7 +45,11 @@ func Decline(ctx context.Context, service entropy.Service, spec *entropy.JobSpec
 		marks[i] = changed[i].Mark()
 	}
 	slices.Sort(marks)
-	spec.Here.Declined = strings.Join(marks, " ")
+	if spec.Here != nil {
+		spec.Here.Declined = strings.Join(marks, " ")
+	} else if len(marks) > 0 {
+		spec.Batch.Variables[shipped.DeclinedVariable] = strings.Join(marks, " ")
+	}
 	return 0, nil
 }
 
@@ -63,7 +68,7 @@ func chainOf(ctx context.Context, service entropy.Service, spec *entropy.JobSpec
 		if err != nil || !shipped.SameDirectory(spec, &up.Spec) {
 			continue
 		}
-		jobs, _, err := members(ctx, service, up)
+		jobs, err := members(ctx, service, up)
 		if err != nil {
 			return nil, err
 		}

@@ -26,21 +26,23 @@ import (
 const (
 	absent      = ""
 	isDir       = "directory"
-	untouchable = "other" // unreadable, a special file, below a link or a file, or a file whose name differs in case
+	deleted     = string(shipped.Gone) // only in the record
+	untouchable = "other"              // unreadable, a special file, below a link or a file, or a file whose name differs in case
 )
 
 func versionOf(e *shipped.Entry) string {
 	switch e.Kind {
 	case tree.Dir:
 		return isDir
+	case shipped.Gone:
+		return deleted
 	case tree.Link:
 		return "l" + tree.Sum([]byte(e.Target))
 	}
 	return e.SHA256
 }
 
-// Directory decides where fetched files go in the user's directory, and records them. It writes through a link only for a
-// batch job, and only inside the directory.
+// Directory decides where fetched files go in the user's directory, and records them. It never writes through a link.
 type Directory struct {
 	root   *os.Root
 	record *record
@@ -54,12 +56,10 @@ type Directory struct {
 	sent    int64           // like submitted, but by this host's clock; 0 if unknown
 	shipped map[string]bool // the paths in the job's project, if sent is known
 
-	batch *batchRule // set if the fetched job is a batch job
-
 	written []Written
 	placed  map[string]string // a path for each hash that has arrived
 
-	replaced, rewritten, moved, saved, recoverable, unseen, contested, aside, respelled []string
+	replaced, rewritten, moved, saved, recoverable, unseen, mixed, aside, respelled, removed, spared []string
 }
 
 // Written is a file that a fetch has written.
@@ -103,9 +103,7 @@ func (d *Directory) version(ctx context.Context, name string) string {
 	case absent:
 		return absent
 	default:
-		if d.batch == nil || folderOf(name) != "" || !leadsToDir(filepath.Join(d.root.Name(), path.Dir(name))) {
-			return untouchable
-		}
+		return untouchable
 	}
 	local := filepath.Join(d.root.Name(), name)
 	info, err := os.Lstat(local)
@@ -129,32 +127,23 @@ func (d *Directory) version(ctx context.Context, name string) string {
 	return untouchable
 }
 
-func leadsToDir(link string) bool {
-	info, err := os.Stat(link)
-	return err == nil && info.IsDir()
-}
-
 // unedited reports whether a change may replace the local version: the job started from that version, it is left over,
 // or it is the result of a job that had ended before this one was submitted.
-// A batch job's rule differs: it must have started from the version, or the version is such a result.
-func (d *Directory) unedited(ctx context.Context, c *change, local string) bool {
+func (d *Directory) unedited(c *change, local string) bool {
 	f, submitted := d.record.latest[c.Path], d.submitted
-	if d.batch != nil {
-		return d.batch.supersedes(ctx, c, local) || f.version == local && f.ended < min(submitted, c.At.UnixMilli())
-	}
 	if f.version != local {
 		return c.startedFrom(local) || local != untouchable && d.leftOver(c.Path)
 	}
-	if c.from.Spec.RetryOf != "" {
+	if c.from.Spec.RetryOf != "" || submitted == 0 {
 		submitted = max(submitted, c.from.CreatedAt.UnixMilli())
 	}
-	return f.ended <= c.At.UnixMilli() && (f.ended <= submitted || c.from.Spec.Here != nil && c.startedFrom(local))
+	return f.ended <= c.At.UnixMilli() && (f.ended <= submitted || shipped.Continues(&c.from.Spec) && c.startedFrom(local))
 }
 
 // undone reports whether a change was fetched before, and the user has changed or deleted the file since.
 func (d *Directory) undone(ctx context.Context, c *change) bool {
 	f := d.record.latest[c.Path]
-	return f.version == versionOf(&c.Entry) && f.ended == c.At.UnixMilli() && d.version(ctx, c.Path) != f.version
+	return !f.stale && f.version == versionOf(&c.Entry) && f.ended == c.At.UnixMilli() && d.version(ctx, c.Path) != f.version
 }
 
 // maxAsides limits the directories that one job's conflicting files can take.
@@ -162,29 +151,17 @@ const maxAsides = 100
 
 // choose returns the path at which a change belongs, which is its own unless it conflicts, and the version that is there.
 func (d *Directory) choose(ctx context.Context, c *change) (name, local string, _ error) {
-	if c.extra {
-		return d.chooseAside(ctx, c.folder, c.Path, versionOf(&c.Entry))
+	if folder := shipped.FolderOf(c.Path); folder != "" {
+		return d.chooseAside(ctx, strings.TrimSuffix(folder, ".files"), c.Path[len(folder)+1:], versionOf(&c.Entry))
 	}
 	local = d.version(ctx, c.Path)
-	if d.batch == nil {
-		d.record.adopt(c.Path, local)
-	}
-	if local == absent || local == versionOf(&c.Entry) || d.unedited(ctx, c, local) {
+	d.record.adopt(c.Path, local)
+	f := d.record.latest[c.Path]
+	outdated := f.version == deleted && f.ended > c.At.UnixMilli() && !f.stale
+	if local == absent && !outdated || local == versionOf(&c.Entry) || local != absent && d.unedited(c, local) {
 		return c.Path, local, nil
 	}
-	name = c.Path
-	if d.batch != nil { // the files of further nodes have subdirectories
-		_, name, _ = strings.Cut(c.AsidePath(), "/")
-	}
-	return d.chooseAside(ctx, cmp.Or(c.folder, d.owner(c)), name, versionOf(&c.Entry))
-}
-
-// owner returns the name, without .files, of the folder for a change's job.
-func (d *Directory) owner(c *change) string {
-	if d.batch != nil {
-		return c.Owner()
-	}
-	return "job-" + c.Job()
+	return d.chooseAside(ctx, c.Owner(), c.Path, versionOf(&c.Entry))
 }
 
 // chooseAside returns a path in the first of a job's folders in which it is free or has the given version, and the version that is there.
@@ -215,7 +192,7 @@ func (d *Directory) has(ctx context.Context, c *change) bool {
 
 // rewrittenAlike reports whether a job has written a file again with the content that is here, and was not fetched before.
 func (d *Directory) rewrittenAlike(ctx context.Context, c *change) bool {
-	if c.Kind != tree.File || c.extra || c.from.Spec.Here == nil || d.record.latest[c.Path].ended >= c.At.UnixMilli() || d.version(ctx, c.Path) != c.SHA256 {
+	if c.Kind != tree.File || !shipped.Continues(&c.from.Spec) || d.record.latest[c.Path].ended >= c.At.UnixMilli() || d.version(ctx, c.Path) != c.SHA256 {
 		return false
 	}
 	info, err := d.root.Lstat(c.Path) // chmod and cp -p do not make a file newer
@@ -243,25 +220,31 @@ func (d *Directory) makeExecutable(name string) {
 // note records that a change is at the given path.
 func (d *Directory) note(ctx context.Context, c *change, name string) {
 	switch {
-	case name == c.Path || c.extra:
+	case name == c.Path || shipped.FolderOf(c.Path) != "":
 	case exists(d.root.Name(), c.Path) && d.spelledOtherwise(c.Path):
 		d.respelled = append(d.respelled, name)
-	case c.rivals == nil || !c.rivals[d.version(ctx, c.Path)]: // a collision has its own warning
-		d.aside = append(d.aside, name+c.member())
-		if f := d.record.latest[c.Path]; d.batch == nil && f.from != "" && f.from != c.from.ID && f.version == d.version(ctx, c.Path) {
-			d.contested = append(d.contested, path.Dir(c.Path))
+	default:
+		d.aside = append(d.aside, name)
+		if f := d.record.latest[c.Path]; f.from != "" && f.from != c.from.ID && f.version == d.version(ctx, c.Path) {
+			d.mixed = append(d.mixed, path.Dir(c.Path))
 		}
 	}
 	if c.Kind == tree.File {
 		d.placed[c.SHA256] = name
 	}
-	f := fetched{version: versionOf(&c.Entry), ended: c.At.UnixMilli(), owner: d.owner(c)}
-	if d.batch == nil {
-		f.from, f.failed = c.from.ID, c.Failed
-	} else if d.batch.note(c.Entry, name).IsCopy() {
-		return
+	d.record.add(name, fetched{version: versionOf(&c.Entry), ended: c.At.UnixMilli(), owner: c.Owner(), from: c.from.ID, failed: c.Failed})
+}
+
+// sharedWithOtherJobs returns the directories in which this fetch has both kept another job's result and written a file.
+// That happens in a sweep of separate jobs.
+func (d *Directory) sharedWithOtherJobs() (names []string) {
+	for _, dir := range slices.Compact(slices.Sorted(slices.Values(d.mixed))) {
+		inside := func(w Written) bool { return shipped.FolderOf(w.Path) == "" && strings.HasPrefix(w.Path, dir+"/") }
+		if len(names) < maxConflicts && slices.ContainsFunc(d.written, inside) {
+			names = append(names, dir+"/")
+		}
 	}
-	d.record.add(name, f)
+	return names
 }
 
 // place moves a downloaded file to where its change belongs. It looks at the local file only now, because the user may
@@ -272,7 +255,7 @@ func (d *Directory) place(ctx context.Context, c *change, draft *download.Draft)
 		err = d.keepReplaced(ctx, c, local)
 	}
 	if err == nil {
-		err = d.makeParent(ctx, name, d.batch == nil) // a batch job's copies are shipped once the user has changed them
+		err = d.makeParent(ctx, name)
 	}
 	if err != nil {
 		return fmt.Errorf("write %s: %w", c.Path, err)
@@ -299,17 +282,13 @@ func (d *Directory) place(ctx context.Context, c *change, draft *download.Draft)
 func (d *Directory) keepReplaced(ctx context.Context, c *change, local string) error {
 	f := d.record.latest[c.Path]
 	switch {
-	case d.batch != nil:
-		if d.batch.supersedes(ctx, c, local) {
-			return nil
-		}
 	case f.version != local && !c.Failed && c.startedFrom(local):
 		d.rewritten = append(d.rewritten, c.Path)
 		return nil
 	case f.version != local && !c.startedFrom(local) && !strings.Contains("/"+c.Path, "/.dvc/tmp/"): // DVC's locks do not matter
-		return d.moveAside(ctx, "job-"+c.Job()+".before", c.Path, local, &d.unseen)
+		return d.moveAside(ctx, c.Owner()+".before", c.Path, local, &d.unseen)
 	case f.version != local:
-		return d.moveAside(ctx, "job-"+c.Job()+".before", c.Path, local, &d.saved)
+		return d.moveAside(ctx, c.Owner()+".before", c.Path, local, &d.saved)
 	case f.from != "" && c.startedFrom(local) && (f.failed || !c.Failed):
 		if command := d.recovery(ctx, c.Path, f); command != "" {
 			if !slices.Contains(d.recoverable, command) {
@@ -325,7 +304,7 @@ func (d *Directory) keepReplaced(ctx context.Context, c *change, local string) e
 func (d *Directory) moveAside(ctx context.Context, owner, name, version string, list *[]string) error {
 	aside, _, err := d.chooseAside(ctx, owner, name, version)
 	if err == nil {
-		err = d.makeParent(ctx, aside, true)
+		err = d.makeParent(ctx, aside)
 	}
 	if err == nil {
 		err = d.root.Rename(name, aside)
@@ -336,38 +315,25 @@ func (d *Directory) moveAside(ctx context.Context, owner, name, version string, 
 	return err
 }
 
-// folderOf returns the job's folder that a path is in, or "".
-func folderOf(name string) string {
-	top, _, below := strings.Cut(name, "/")
-	if below && strings.HasSuffix(top, ".files") && (strings.HasPrefix(top, "job-") || strings.HasPrefix(top, "slurm-")) {
-		return top
-	}
-	return ""
-}
-
 // ignoreAll is the .gitignore of a job's folder, whose files must be neither shipped nor committed.
 const ignoreAll = "*\n"
 
 // makeDir creates a directory that a job made, unless something has its name.
-func (d *Directory) makeDir(ctx context.Context, c *change) error {
-	name := c.Path
-	if c.extra {
-		name = c.folder + ".files/" + name
-	}
+func (d *Directory) makeDir(ctx context.Context, name string) error {
 	if d.version(ctx, name) != absent {
 		return nil
 	}
 	return d.root.MkdirAll(name, 0o755)
 }
 
-// makeParent creates the directories above a path. If those are a job's folder, it can also make Git ignore it.
-func (d *Directory) makeParent(ctx context.Context, name string, ignored bool) error {
+// makeParent creates the directories above a path. If those are a job's folder, it also makes Git ignore it.
+func (d *Directory) makeParent(ctx context.Context, name string) error {
 	if dir := path.Dir(name); dir != "." && !d.dirs[dir] {
 		if err := d.root.MkdirAll(dir, 0o755); err != nil {
 			return err
 		}
 	}
-	if ignore := folderOf(name) + "/.gitignore"; ignored && folderOf(name) != "" && name != ignore && d.version(ctx, ignore) == absent {
+	if ignore := shipped.FolderOf(name) + "/.gitignore"; shipped.FolderOf(name) != "" && name != ignore && d.version(ctx, ignore) == absent {
 		return d.root.WriteFile(ignore, []byte(ignoreAll), 0o644)
 	}
 	return nil
@@ -377,9 +343,6 @@ func (d *Directory) makeParent(ctx context.Context, name string, ignored bool) e
 // point, unless an earlier download has left a part further up.
 func (d *Directory) temporaryDir(c *change) string {
 	nearest := path.Dir(c.Path)
-	if c.extra {
-		nearest = "."
-	}
 	for nearest != "." && !d.dirs[nearest] {
 		nearest = path.Dir(nearest)
 	}

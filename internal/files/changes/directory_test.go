@@ -40,33 +40,22 @@ func wantFiles(t *testing.T, d *Directory, files map[string]string) {
 	}
 }
 
-// A batch job's directory replaces only the file that the job started from. An earlier result is moved aside, and any
-// other file stays.
-func TestBatchDirectoryOverAFile(t *testing.T) {
-	d := directoryWith(t, map[string]string{"shipped": "old", "edited": "mine", "result": "earlier", "stuck": "earlier"})
-	d.batch, d.submitted = &batchRule{record: new(batchRecord)}, 2
-	d.record.add("result", fetched{version: tree.Sum([]byte("earlier")), ended: 1, owner: "slurm-1"})
-	d.record.add("stuck", fetched{version: tree.Sum([]byte("earlier")), ended: 1, owner: "../outside"}) // it cannot be moved there
-	for name, replaced := range map[string]bool{"shipped": true, "edited": false, "result": true, "stuck": false} {
-		c := &change{Entry: shipped.Entry{Kind: tree.Dir, Path: name, At: time.UnixMilli(3), Replaces: []string{tree.Sum([]byte("old"))[:16]}}}
-		err := d.makeBatchDir(t.Context(), c, d.version(t.Context(), name))
-		if now := d.version(t.Context(), name); (now == isDir) != replaced || (err != nil) != (name == "stuck") {
-			t.Errorf("%s is now %q, %v", name, now, err)
+// A deletion, or a directory, replaces only the file that the job started from, and that file is kept.
+func TestOnlyGivenFilesAreRemoved(t *testing.T) {
+	old := tree.Sum([]byte("old"))
+	for _, kind := range []byte{shipped.Gone, tree.Dir} {
+		d := directoryWith(t, map[string]string{"shipped": "old", "edited": "mine", "result": "old", "newer": "old", "stuck": "old"})
+		d.record.add("result", fetched{version: old, ended: 1, owner: "slurm-1"})
+		d.record.add("newer", fetched{version: old, ended: 4, owner: "slurm-4"})
+		d.record.add("stuck", fetched{version: old, ended: 1, owner: "../outside"}) // it cannot be moved there
+		for _, name := range []string{"shipped", "edited", "result", "newer", "stuck"} {
+			c := &change{Entry: shipped.Entry{Kind: kind, Path: name, Writer: "3", At: time.UnixMilli(3), Replaces: []string{old[:16]}}, from: new(entropy.Job)}
+			if err := d.remove(t.Context(), c); (err != nil) != (name == "stuck") {
+				t.Errorf("%s: %v", name, err)
+			}
 		}
-	}
-	wantFiles(t, d, map[string]string{"edited": "mine", "slurm-1.files/result": "earlier", "stuck": "earlier"})
-}
-
-// A version that lost a write conflict may be replaced, because the same fetch saves it under another path.
-func TestBatchFileOverTheLoserOfAConflict(t *testing.T) {
-	d := directoryWith(t, map[string]string{"out": "lost", "other": "lost"})
-	loser := shipped.Entry{SHA256: tree.Sum([]byte("lost")), Source: &shipped.Source{Artifact: entropy.Artifact{Name: "out"}}}
-	d.batch = &batchRule{record: new(batchRecord), losers: []shipped.Entry{loser}}
-	for name, want := range map[string]string{"out": "out", "other": "slurm-2.files/other"} {
-		c := &change{Entry: shipped.Entry{Kind: tree.File, Path: name, SHA256: tree.Sum([]byte("won")), Writer: "2"}}
-		if got, _, err := d.choose(t.Context(), c); got != want {
-			t.Errorf("%s goes to %q, %v; want %q", name, got, err, want)
-		}
+		wantFiles(t, d, map[string]string{"shipped": "", "job-3.before.files/shipped": "old", "edited": "mine",
+			"result": "", "slurm-1.files/result": "old", "newer": "old", "stuck": "old"})
 	}
 }
 

@@ -6,11 +6,9 @@ import (
 	"context"
 	"io"
 	"path/filepath"
-	"slices"
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/download"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
@@ -37,17 +35,19 @@ func (s *remote) downloader() *download.Client {
 	return &download.Client{Service: s.service, Patience: s.patience}
 }
 
-// read returns the content with the given hash, which the source has under the given name.
-func (s *remote) read(ctx context.Context, from download.Source, name, sum string) (io.Reader, error) {
-	known, _ := s.loaded.Load(sum)
-	if text, ok := known.([]byte); ok {
-		return bytes.NewReader(text), nil
+// reader returns a function that reads lists of files, and keeps them in memory.
+func (s *remote) reader(ctx context.Context) shipped.Reader {
+	return func(file *shipped.Source) (_ io.ReadCloser, err error) {
+		known, _ := s.loaded.Load(file.SHA256)
+		text, ok := known.([]byte)
+		if !ok {
+			if text, err = s.downloader().Read(ctx, download.Source{Job: file.Job, Attempt: file.Attempt, Changes: file.InTree()}, file.Name); err != nil {
+				return nil, err
+			}
+			s.loaded.Store(file.SHA256, text)
+		}
+		return io.NopCloser(bytes.NewReader(text)), nil
 	}
-	text, err := s.downloader().Read(ctx, from, name)
-	if err == nil {
-		s.loaded.Store(sum, text)
-	}
-	return bytes.NewReader(text), err
 }
 
 // listsAtOnce is the number of jobs whose lists are read concurrently. Those requests are small, and cost only round trips.
@@ -69,25 +69,6 @@ func (s *remote) inOrder(ctx context.Context, jobs []*entropy.Job, load func(con
 	return nil
 }
 
-func (s *remote) manifest(ctx context.Context, id entropy.JobID, sum string) (*tree.Manifest, error) {
-	r, err := s.read(ctx, download.Source{Job: id, Changes: true}, sum, sum)
-	if err != nil {
-		return nil, err
-	}
-	return tree.Read(r, sum)
-}
-
-// tree returns the changes of a delivery.
-func (s *remote) tree(ctx context.Context, j *entropy.Job, t *entropy.Attempt, d *jobs.FileDelivery) (shipped.State, error) {
-	return shipped.ReadTree(j, t, d, func(sum string, use func(io.Reader) error) error {
-		r, err := s.read(ctx, download.Source{Job: j.ID, Changes: true}, sum, sum)
-		if err != nil {
-			return err
-		}
-		return use(r)
-	})
-}
-
 // fileOf says where the content of a change is.
 func fileOf(c *change, dir string) download.File {
 	f := download.File{Artifact: entropy.Artifact{Name: c.Path}, Dir: dir, Modified: c.dated}
@@ -104,35 +85,23 @@ func fileOf(c *change, dir string) download.File {
 	return f
 }
 
-// downloadAll downloads changes, and places those of each path in order. A version that several jobs wrote at one path
-// travels once, and so does a large file with several names. The copies for the folders of members come last.
+// downloadAll downloads changes. A large file with several names travels once.
 func (f *fetcher) downloadAll(ctx context.Context, needed []*change) error {
-	writers := map[string]int{}
-	for _, c := range needed {
-		if !c.extra {
-			writers[c.Path]++
-		}
-	}
 	var first, repeated []*change
-	listed := map[[2]string]bool{}
+	listed := map[string]bool{}
 	for _, c := range needed {
-		key := [2]string{c.Path, versionOf(&c.Entry)}
-		if writers[c.Path] == 1 && c.Kind == tree.File && c.Source.Size >= download.LargeFile {
-			key[0] = ""
-		}
-		if listed[key] || c.extra {
+		if c.Kind == tree.File && c.Source.Size >= download.LargeFile && listed[c.SHA256] {
 			repeated = append(repeated, c)
 		} else {
-			listed[key], first = true, append(first, c)
+			listed[c.SHA256], first = true, append(first, c)
 		}
 	}
 	err := f.download(ctx, first)
 	snapshot.RememberPacks(snapshot.DefaultCacheDir(), packsOf(needed, f.dir.root.Name()))
-	if retry.Transient(err) || ctx.Err() != nil {
+	if retry.Transient(err) || ctx.Err() != nil || len(repeated) == 0 {
 		return err
 	}
-	arrived := func(c *change) bool { return (writers[c.Path] > 1 || c.extra) && f.dir.has(ctx, c) }
-	return f.either(f.download(ctx, slices.DeleteFunc(repeated, arrived)), err)
+	return f.either(f.download(ctx, repeated), err)
 }
 
 // either returns the first error that is not nil. If there are two, it prints the second.

@@ -3,6 +3,7 @@ package changes
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path"
@@ -32,25 +33,21 @@ type Observer struct {
 	Routine func(text string)
 	// Patience, unless nil, repeats requests during an outage.
 	Patience *retry.Patience
-	// End, unless nil, describes how a job has ended.
-	End func(*entropy.Job) string
+	// Only, unless empty, has the paths and patterns to fetch; see [jobs.ArtifactPatterns].
+	Only []string
 }
 
 // fetcher plans and runs one [Fetch].
 type fetcher struct {
 	*listing
-	dir         *Directory
-	dirName     string                    // as the user gave it
-	projects    map[string]*tree.Manifest // by hash; see shippedFiles
-	ignoreEdits bool                      // local edits of the project do not matter
+	dir      *Directory
+	projects map[string]*tree.Manifest // by hash; see shippedFiles
 
-	collisions collisions
 	unwritable unwritable
 
 	alike   []*change // files that the job rewrote with the content that is here
 	written []Written
 	refused []string // entries that are not allowed
-	deleted []string // local files that a job deleted
 	undone  []string // files of earlier jobs that the user has fetched, and then changed or deleted
 }
 
@@ -60,22 +57,18 @@ func newFetcher(service entropy.Service, o Observer) *fetcher {
 
 // Fetch writes the files of a job, or of an array's members, into dir: the changes to its directory, and its other
 // artifacts. For a --here or batch job, "" means its own directory, and otherwise the current one. Fetch waits for files in
-// transit. If some files are unavailable or cannot be written, it writes the others and returns an error.
+// transit. If some files are unavailable or cannot be written, it writes the others and returns an error. So it does if
+// members did not succeed, or paths are contested; see [Doubtful].
 func Fetch(ctx context.Context, service entropy.Service, j *entropy.Job, dir string, o Observer) (written []Written, _ error) {
-	if j.Spec.Batch != nil && dirid.ModeOf(&j.Spec) == dirid.InPlace {
-		o.Notef("job %s runs in %s itself, so there is nothing to fetch", ref(j), j.Spec.Batch.Dir.Path)
-		return nil, nil
-	}
 	err := cmp.Or(o.Patience, new(retry.Patience)).Do(ctx, func() error {
 		j, err := AwaitCancel(ctx, service, j, o.Notef)
 		if err != nil {
 			return err
 		}
 		f := newFetcher(service, o)
-		if j.Spec.Batch != nil {
-			err = f.fetchBatch(ctx, j, dir)
-		} else {
-			err = f.fetch(ctx, j, dir)
+		err = f.fetch(ctx, j, dir)
+		if f.partial != nil && (err == nil || entropy.ErrorCode(err) == entropy.CodeConflict) {
+			err = f.either(f.partial, err)
 		}
 		written = append(written, f.written...)
 		return err
@@ -83,9 +76,18 @@ func Fetch(ctx context.Context, service entropy.Service, j *entropy.Job, dir str
 	return written, err
 }
 
-// fetch writes the files of a job that is not a batch job.
+// contestedError reports paths of which a fetch has set all versions aside.
+type contestedError struct{ error }
+
+func (e contestedError) Unwrap() error { return e.error }
+
+// Doubtful reports whether a fetch has written all files, and failed only because of a [PartialError] or contested paths.
+func Doubtful(err error) bool {
+	return errors.As(err, new(PartialError)) || errors.As(err, new(contestedError))
+}
+
 func (f *fetcher) fetch(ctx context.Context, j *entropy.Job, dir string) error {
-	here, name := j.Spec.Here, shipped.Name(j)
+	here, name := dirid.Placement(&j.Spec), shipped.Name(j)
 	if here != nil && (dir == "" || sameFile(dir, dirid.LocalPath(here.Dir.Path))) {
 		f.ownDir = dirid.LocalPath(here.Dir.Path)
 	}
@@ -95,11 +97,11 @@ func (f *fetcher) fetch(ctx context.Context, j *entropy.Job, dir string) error {
 	if f.omitted {
 		defer f.Notef("job %[1]s also has artifacts; to download them, run: entropy fetch %[1]s", ref(j))
 	}
-	if j.Array == nil && reruns.Unsuccessful(j) && len(f.failed) == 0 && !f.Brief {
-		f.Notef("warning: job %s did not succeed; see: entropy job %s", name, ref(j))
+	if j.Array == nil && reruns.Unsuccessful(j) && !f.Brief {
+		f.noteUnsuccessful(ctx, j)
 	}
 	switch {
-	case len(f.own)+len(f.inherited) > 0:
+	case len(f.of)+len(f.artifacts) > 0:
 		return f.run(ctx, j, dir)
 	case dirid.ModeOf(&j.Spec) == dirid.InPlace:
 		f.Notef("job %s uses %s itself, so there is nothing to fetch", name, here.Dir.Path)
@@ -117,6 +119,16 @@ func (f *fetcher) fetch(ctx context.Context, j *entropy.Job, dir string) error {
 		f.Notef("job %s has no changes to fetch", name)
 	}
 	return nil
+}
+
+// noteUnsuccessful warns that a job did not succeed, unless its files get that warning, and names its retry.
+func (f *fetcher) noteUnsuccessful(ctx context.Context, j *entropy.Job) {
+	if len(f.failed) == 0 {
+		f.Notef("warning: job %s did not succeed; see: entropy job %s", shipped.Name(j), ref(j))
+	}
+	if id, err := reruns.NewIndex(f.service).Follow(ctx, j); err == nil && id != j.ID { // the note is optional
+		f.Notef("warning: it has been retried; for the retry's files, run: entropy fetch %s", id)
+	}
 }
 
 // open opens the directory into which a job's files go.
@@ -139,7 +151,7 @@ func (f *fetcher) open(ctx context.Context, j *entropy.Job, dir string) (err err
 	if f.dir, err = OpenDirectory(dir); err != nil {
 		return err
 	}
-	f.dirName, f.dir.submitted, f.dir.recovery = dir, j.CreatedAt.UnixMilli(), (&recovery{remote: f.remote}).command
+	f.dir.submitted, f.dir.recovery = j.CreatedAt.UnixMilli(), (&recovery{remote: f.remote}).command
 	return nil
 }
 
@@ -170,33 +182,40 @@ func (f *fetcher) listRoutine(format string, names []string) {
 
 // run writes the listed changes.
 func (f *fetcher) run(ctx context.Context, j *entropy.Job, dir string) error {
+	all, contested, err := f.selected()
+	if f.lack(err); len(all) == 0 {
+		return f.missing
+	}
 	if err := f.open(ctx, j, dir); err != nil {
 		return err
 	}
 	if sent := f.dir.record.submittedAt(j); sent != 0 {
-		if files, err := f.shippedFiles(ctx, f.changes()); err == nil { // chooseTimes reports an error
+		if files, err := f.shippedFiles(ctx, all); err == nil { // chooseTimes reports an error
 			f.dir.sent, f.dir.shipped = sent, map[string]bool{}
 			for i := range files {
 				f.dir.shipped[files[i].Path] = true
 			}
 		}
 	}
-	var err error
-	needed := f.plan(ctx, j.Spec.Here != nil && sameFile(f.dirName, dirid.LocalPath(j.Spec.Here.Dir.Path)))
-	if f.lack(f.unwritable.err()); len(needed)+len(f.alike) > 0 {
-		err = f.chooseTimes(ctx, slices.Concat(needed, f.alike))
-	}
+	own := dirid.Placement(&j.Spec)
+	needed := f.plan(ctx, all, own != nil && sameFile(f.dir.root.Name(), dirid.LocalPath(own.Dir.Path)))
+	f.lack(f.unwritable.err())
+	err = f.chooseTimes(ctx, slices.Concat(needed, f.alike))
 	for _, c := range f.alike {
 		f.dir.touch(c)
 	}
 	if err == nil {
 		err = f.downloadAll(ctx, needed)
 	}
-	if err = f.either(err, f.missing); err == nil {
+	if err = f.either(err, f.missing); err == nil && len(f.Only) == 0 {
 		f.dir.record.settle(j.ID)
-		if !f.Brief && len(f.dir.written)+len(f.undone)+len(f.refused) == 0 {
+		if !f.Brief && len(f.dir.written)+len(f.dir.removed)+len(f.undone)+len(f.refused) == 0 {
 			f.Notef("nothing new to fetch: you have all the files of job %s", shipped.Name(j))
 		}
+	}
+	if len(contested) > 0 {
+		err = f.either(err, contestedError{entropy.Errorf(entropy.CodeConflict, "%s", shipped.Describe(contested)).
+			WithHint("give each job its own file, or copy the version that you want into place")})
 	}
 	f.summarize()
 	return err
@@ -206,12 +225,12 @@ func (f *fetcher) run(ctx context.Context, j *entropy.Job, dir string) error {
 func (f *fetcher) shippedFiles(ctx context.Context, changes []*change) (files []tree.Entry, _ error) {
 	listed := map[string]bool{}
 	for _, c := range changes {
-		if f.ignoreEdits || c.project == nil || listed[c.project.SHA256] {
+		if c.project == nil || listed[c.project.SHA256] {
 			continue
 		}
 		hash := c.project.SHA256
 		if f.projects[hash] == nil {
-			m, err := f.manifest(ctx, c.from.ID, hash)
+			m, err := f.reader(ctx).Manifest(c.from.ID, hash)
 			if err != nil {
 				return nil, err
 			}
@@ -253,23 +272,23 @@ func IsOwnJob(ctx context.Context, service entropy.Service, j *entropy.Job) (boo
 	return err == nil && (who.Role == core.RoleJob || core.Principal{Role: who.Role, Name: who.Name}.String() == j.Principal), err
 }
 
-// plan creates the directories, and returns the other changes that have not arrived. If keepUndone is true, it leaves out
-// the files of earlier jobs that the user has changed or deleted since fetching them.
-func (f *fetcher) plan(ctx context.Context, keepUndone bool) (needed []*change) {
-	all := f.changes()
-	f.collisions = findCollisions(all)
-	for _, c := range append(all, f.collisions.copies...) {
-		switch {
-		case !allowed(&c.Entry):
+// plan applies the deletions, creates the directories, and returns the other changes that have not arrived. If keepUndone
+// is true, it leaves out the files of earlier jobs that the user has changed or deleted since fetching them.
+func (f *fetcher) plan(ctx context.Context, all []*change, keepUndone bool) (needed []*change) {
+	all = slices.DeleteFunc(all, func(c *change) bool {
+		if !allowed(&c.Entry) {
 			f.refused = append(f.refused, c.Path)
-		case f.unwritable.refuses(&c.Entry):
+			return true
+		}
+		return f.unwritable.refuses(&c.Entry)
+	})
+	f.dir.removeAll(ctx, all, f.unwritable.failed)
+	for _, c := range all {
+		switch {
 		case c.Kind == shipped.Gone:
-			if local := f.dir.version(ctx, c.Path); local != absent && local != isDir {
-				f.deleted = append(f.deleted, c.Path)
-			}
 		case c.Kind == tree.Dir:
-			f.unwritable.failed(c.Path, f.dir.makeDir(ctx, c))
-		case keepUndone && !c.extra && c.Job() != shipped.Name(c.from) && f.dir.undone(ctx, c):
+			f.unwritable.failed(c.Path, f.dir.makeDir(ctx, c.Path))
+		case keepUndone && f.dir.undone(ctx, c) && !f.askedWrote(c):
 			f.undone = append(f.undone, c.Path+" (job "+c.Job()+")")
 		case f.dir.rewrittenAlike(ctx, c) && f.dir.has(ctx, c):
 			f.alike = append(f.alike, c)
@@ -287,7 +306,7 @@ const clockTick = 10 * time.Millisecond
 // They end now, or before the first edit that the job did not see, so that make rebuilds what depends on that edit.
 func (f *fetcher) chooseTimes(ctx context.Context, needed []*change) error {
 	files, err := f.shippedFiles(ctx, needed)
-	if err != nil {
+	if err != nil && entropy.ErrorCode(err) != entropy.CodeForbidden { // a colleague may get a batch job's files, but not its project
 		return err
 	}
 	limit, edited := time.Now(), ""
@@ -327,7 +346,6 @@ func (f *fetcher) summarize() {
 	for _, text := range f.conflicts {
 		f.Notef("warning: %s", text)
 	}
-	f.collisions.warn(f.Notef)
 	list("warning: job %s did not succeed, so its files may be incomplete", f.failed)
 	list("warning: files from before a crash or a power cut may be half written, so they are in %s", f.lost)
 	list("job %s had several attempts; each file is from the last one that wrote it", f.repeated)
@@ -341,7 +359,8 @@ func (f *fetcher) summarize() {
 	f.listRoutine("kept your earlier versions as %s", f.dir.saved)
 	list("warning: the job created files that you had but did not ship; your versions have moved to %s", f.dir.unseen)
 	list("changed or deleted since an earlier fetch, and not fetched again: %s; to get a file back, fetch the job that wrote it", f.undone)
-	list("warning: the job deleted or renamed %s; a fetch deletes nothing, so remove your copies before another job uses them", f.deleted)
+	f.listRoutine("moved what the job deleted to %s", f.dir.removed)
+	list("warning: the job deleted %s; your versions differ from those that it had, so they stay", f.dir.spared)
 	list("warning: files that you or another job changed were kept; this job's versions are %s; "+
 		"to adopt one, move or copy it over your file", f.dir.aside)
 	list("warning: the files of several jobs are mixed in %s; to get one job's files alone, run: entropy fetch JOB -O DIR", f.dir.sharedWithOtherJobs())

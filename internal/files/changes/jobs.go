@@ -1,7 +1,9 @@
 package changes
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"time"
@@ -16,19 +18,14 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// members returns j or, for an array, its members and their indexes. A member that was retried is replaced by its retry.
-func members(ctx context.Context, service entropy.Service, j *entropy.Job) (jobs []*entropy.Job, indexes []int, err error) {
+// members returns j or, for an array, the latest run of each member.
+func members(ctx context.Context, service entropy.Service, j *entropy.Job) ([]*entropy.Job, error) {
 	if j.Array == nil {
-		return []*entropy.Job{j}, nil, nil
+		return []*entropy.Job{j}, nil
 	}
-	if jobs, err = reruns.Members(ctx, service, j.ID); err != nil {
-		return nil, nil, err
-	}
-	for _, m := range jobs {
-		indexes = append(indexes, m.Spec.Array.Index)
-	}
-	if jobs, err = reruns.FollowMembers(ctx, service, j, jobs); err != nil {
-		return nil, nil, err
+	jobs, err := reruns.Members(ctx, service, j.ID)
+	if err = cmp.Or(err, reruns.CheckLatest(ctx, j, jobs)); err != nil {
+		return nil, err
 	}
 	err = tree.Parallel(ctx, len(jobs), download.Concurrency, func(ctx context.Context, i int) (err error) {
 		if m := jobs[i]; m.Attempt > 1 || m.Attempt > 0 && m.State != entropy.Succeeded { // a listing omits the history of attempts
@@ -37,9 +34,9 @@ func members(ctx context.Context, service entropy.Service, j *entropy.Job) (jobs
 		return err
 	})
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	return jobs, indexes, nil
+	return jobs, nil
 }
 
 // ref returns the shortest way to name a job on the command line.
@@ -63,6 +60,25 @@ func CheckMembers(j *entropy.Job) error {
 		return nil
 	}
 	return entropy.Errorf(entropy.CodeNotFound, "%d of the %d members of array %s were pruned, so their files are missing", pruned, j.Array.Count, shipped.Name(j))
+}
+
+// PartialError reports that members of an array did not succeed.
+type PartialError struct{ error }
+
+// CheckSucceeded returns a [PartialError] if j is an array of which members have failed, were canceled or never started.
+func CheckSucceeded(j *entropy.Job, members []*entropy.Job) error {
+	if j.Array == nil {
+		return nil
+	}
+	n := len(slices.DeleteFunc(slices.Clone(members), func(m *entropy.Job) bool { return !reruns.Unsuccessful(m) }))
+	if j.State.Terminal() && CheckMembers(j) == nil {
+		n += j.Array.Count - len(members)
+	}
+	if n == 0 {
+		return nil
+	}
+	return PartialError{fmt.Errorf("%d of %d members of job %s did not succeed, so their results are missing or set aside; see: entropy job %[3]s",
+		n, j.Array.Count, ref(j))}
 }
 
 // AwaitCancel waits for the end of a job that is being canceled, and returns its new record.
@@ -121,7 +137,7 @@ func WaitsForRoom(ctx context.Context, service entropy.Service, id entropy.JobID
 	if err != nil || !j.State.Terminal() {
 		return false, err
 	}
-	jobs, _, err := members(ctx, service, j)
+	jobs, err := members(ctx, service, j)
 	for i := 0; i < len(jobs) && err == nil; i++ {
 		if len(Senders(jobs[i])) > 0 { // a listing does not say why
 			if j, err = service.Job(ctx, jobs[i].ID); err == nil && delayed(j) != nil {

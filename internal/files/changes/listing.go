@@ -11,11 +11,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
-	"github.com/entropy-fabric/entropy/internal/reruns"
 )
 
 // change is one entry that a job wrote or inherited.
@@ -24,12 +22,7 @@ type change struct {
 	from    *entropy.Job  // the job whose changes include it
 	project *entropy.Tree // what its attempt ran
 	dated   time.Time     // its modification time in the user's directory
-	shared  bool          // several of the listed jobs inherited it
-
-	// These are set if its member of an array collides with another; see findCollisions.
-	folder string          // the member's folder, without .files
-	rivals map[string]bool // the versions that members wrote at this path, if they differ
-	extra  bool            // this is the copy for the folder
+	index   int           // its position among the listed changes
 }
 
 // startedFrom reports whether the change was derived from a version.
@@ -37,24 +30,18 @@ func (c *change) startedFrom(version string) bool {
 	return slices.Contains(c.Replaces, fmt.Sprintf("%.16s", version))
 }
 
-// member names the array member that wrote the change, for use after a path. It returns "" for other jobs.
-func (c *change) member() string {
-	if m := c.from.Spec.Array; m != nil && c.Job() == shipped.Name(c.from) {
-		return fmt.Sprintf(" (member %d)", m.Index)
-	}
-	return ""
-}
-
 // listing collects the changes of the jobs in one fetch.
 type listing struct {
 	Observer
 	*remote
 	added map[entropy.JobID]bool
+	asked map[string]bool // the names of the jobs that are fetched, as opposed to their predecessors
 
-	own, inherited []*change
-	byPath         map[string][]*change
+	writes    shipped.Writes
+	of        map[*shipped.Entry]*change
+	artifacts []*change
 
-	ownDir                      string       // set if the files go to the directory of a --here job
+	ownDir                      string       // set if the files go to the directory of a batch or --here job
 	omitted                     bool         // a brief fetch has left out artifacts
 	stored                      *entropy.Job // the first job whose changes were read
 	inPlace                     bool         // some job ran in the user's directory
@@ -63,24 +50,37 @@ type listing struct {
 	warned                      []string // the workers' warnings that were printed
 	missing                     error    // the first reason why the fetch is incomplete
 	lacks                       []error  // all that lack has recorded
+	partial                     error    // see CheckSucceeded
 }
 
 const maxConflicts = 8
 
 func newListing(service entropy.Service, o Observer) *listing {
-	return &listing{Observer: o, remote: newRemote(service, o.Patience), added: map[entropy.JobID]bool{}, byPath: map[string][]*change{}}
+	return &listing{Observer: o, remote: newRemote(service, o.Patience), added: map[entropy.JobID]bool{}, asked: map[string]bool{},
+		of: map[*shipped.Entry]*change{}}
 }
 
-// changes returns the changes in order of precedence. It omits an inherited one that another member has replaced.
-func (l *listing) changes() []*change {
-	return slices.Concat(l.own, slices.DeleteFunc(slices.Clone(l.inherited), func(c *change) bool {
-		return slices.ContainsFunc(l.byPath[c.Path], func(later *change) bool { return later.At.After(c.At) && later.Supersedes(&c.Entry) })
-	}))
+// changes returns the entries of the combined directory in the order in which they are stored, followed by the artifacts.
+// It also returns the contested paths.
+func (l *listing) changes() (all []*change, contested []shipped.Entry) {
+	contested = l.writes.Resolve(func(e shipped.Entry, from *shipped.Entry) {
+		c := *l.of[from]
+		c.Entry, all = e, append(all, &c)
+	})
+	slices.SortStableFunc(all, func(a, b *change) int { return a.index - b.index })
+	return append(all, l.artifacts...), contested
 }
 
 // wrote reports whether the jobs have, or have replaced, a version of a path.
 func (l *listing) wrote(name, version string) bool {
-	return slices.ContainsFunc(l.byPath[name], func(c *change) bool { return versionOf(&c.Entry) == version || c.startedFrom(version) })
+	return slices.ContainsFunc(l.writes.Of(name), func(e *shipped.Entry) bool {
+		return versionOf(e) == version || version == absent && e.Kind == shipped.Gone || l.of[e].startedFrom(version)
+	})
+}
+
+// askedWrote reports whether one of the fetched jobs wrote a change, or the same content to its path.
+func (l *listing) askedWrote(c *change) bool {
+	return l.asked[c.Job()] || slices.ContainsFunc(l.writes.Of(c.Path), func(e *shipped.Entry) bool { return l.asked[e.Job()] && e.Version() == c.Version() })
 }
 
 // lack records why some changes cannot be fetched. It ignores nil.
@@ -111,34 +111,23 @@ func notEnded(j *entropy.Job) error {
 	return err
 }
 
-// add lists the changes of a job, or of an array's members. If artifacts is true, it also lists those.
-func (l *listing) add(ctx context.Context, j *entropy.Job, artifacts bool) error {
-	jobs, indexes, err := members(ctx, l.service, j)
+// add lists the changes of a job, or of an array's members. If asked is true, it also lists their artifacts.
+func (l *listing) add(ctx context.Context, j *entropy.Job, asked bool) error {
+	jobs, err := members(ctx, l.service, j)
 	if err != nil {
 		return err
 	}
-	folders := map[entropy.JobID]string{}
-	for i, index := range indexes {
-		folders[jobs[i].ID] = strconv.Itoa(index)
-	}
-	switch pruned := CheckMembers(j); {
-	case !j.State.Terminal():
+	if !j.State.Terminal() {
 		l.lack(notEnded(j))
-	case pruned != nil:
-		l.lack(pruned)
-	case j.Array != nil && len(jobs) < j.Array.Count:
-		l.Notef("warning: %d of %d members never started", j.Array.Count-len(jobs), j.Array.Count)
+	} else {
+		l.lack(CheckMembers(j))
 	}
-	if artifacts && !l.Brief {
-		l.noteUnsuccessful(j, jobs)
+	if asked {
+		l.partial = CheckSucceeded(j, jobs)
 	}
-	if j.Spec.Here != nil { // the last saved version wins, as it does for a dependent job
-		ended := func(m *entropy.Job) time.Time { return *cmp.Or(m.FinishedAt, &m.CreatedAt) }
-		slices.SortStableFunc(jobs, func(a, b *entropy.Job) int { return ended(b).Compare(ended(a)) })
-	}
-	return l.inOrder(ctx, jobs, l.loadTrees, func(i int) error {
+	return l.inOrder(ctx, jobs, l.loadStates, func(i int) error {
 		m := jobs[i]
-		if !m.State.Terminal() {
+		if l.asked[shipped.Name(m)] = asked; !m.State.Terminal() {
 			l.missing = cmp.Or(l.missing, notEnded(m))
 			return l.addLost(ctx, m)
 		}
@@ -146,34 +135,37 @@ func (l *listing) add(ctx context.Context, j *entropy.Job, artifacts bool) error
 		if err != nil {
 			return err
 		}
-		first := len(l.own)
-		if err = l.addJob(ctx, m); err == nil && artifacts && m.FilesDeletedAt == nil {
-			l.addArtifacts(m, folders[m.ID], l.own[first:])
+		if err = l.addJob(ctx, m, j.Array != nil && m.State != entropy.Succeeded); err != nil || !asked || m.FilesDeletedAt != nil {
+			return err
 		}
-		return err
+		if j.Array == nil {
+			l.addArtifacts(m, "")
+		} else {
+			l.addArtifacts(m, strconv.Itoa(m.Spec.Array.Index))
+		}
+		return nil
 	})
 }
 
-// noteUnsuccessful warns of an array's members that have failed or were canceled. Many of those have written no file.
-func (l *listing) noteUnsuccessful(array *entropy.Job, members []*entropy.Job) {
-	if n := len(slices.DeleteFunc(slices.Clone(members), func(m *entropy.Job) bool { return !reruns.Unsuccessful(m) })); n > 0 && array.Array != nil {
-		l.Notef("warning: %d of %d members did not succeed, so their results are missing or incomplete; see: entropy job %s", n, array.Array.Count, ref(array))
-	}
-}
-
-// loadTrees reads the changes that addJob will need.
-func (l *listing) loadTrees(ctx context.Context, j *entropy.Job) {
+// loadStates reads the changes that addJob will need.
+func (l *listing) loadStates(ctx context.Context, j *entropy.Job) {
 	for _, t := range current(j) {
+		if !j.State.Terminal() || j.FilesDeletedAt != nil {
+			return
+		} else if shipped.InArtifacts(j, &t) {
+			_, _ = shipped.ReadArtifacts(j, &t, l.reader(ctx)) // see inOrder
+		}
 		for _, d := range t.Deliveries {
-			if d.Changes != nil && j.State.Terminal() && j.FilesDeletedAt == nil {
-				_, _ = l.tree(ctx, j, &t, &d) // see inOrder
+			if d.Changes != nil {
+				_, _ = shipped.ReadTree(j, &t, &d, l.reader(ctx))
 			}
 		}
 	}
 }
 
-// addJob lists the changes of a finished job's attempts. As in a local rerun, a later attempt's file wins.
-func (l *listing) addJob(ctx context.Context, j *entropy.Job) (err error) {
+// addJob lists the changes of a finished job's attempts. As in a local rerun, a later attempt's file wins. The files of a
+// failed member of an array go aside.
+func (l *listing) addJob(ctx context.Context, j *entropy.Job, failedMember bool) error {
 	if shipped.RanInPlace(j) {
 		l.inPlace = true
 		return nil
@@ -181,67 +173,84 @@ func (l *listing) addJob(ctx context.Context, j *entropy.Job) (err error) {
 	if l.lack(cmp.Or(j.CheckFiles(), CheckArrived(j))); j.FilesDeletedAt != nil {
 		return nil
 	}
-	attempts, own, inherited := current(j), len(l.own), len(l.inherited)
-	if t := j.LastAttempt(); j.Spec.Here == nil && t != nil && len(j.Deliveries()) > len(t.Deliveries) {
-		if l.repeated = append(l.repeated, shipped.Name(j)); j.Attempt > len(attempts) {
-			l.Notef("warning: job %s keeps only the changes of its last %d attempts", shipped.Name(j), len(attempts))
+	if t := j.LastAttempt(); !shipped.Continues(&j.Spec) && t != nil && len(j.Deliveries()) > len(t.Deliveries) {
+		if l.repeated = append(l.repeated, shipped.Name(j)); j.Attempt > len(j.Attempts) {
+			l.Notef("warning: job %s keeps only the changes of its last %d attempts", shipped.Name(j), len(j.Attempts))
 		}
 	}
-	writer := map[string]int{} // the last attempt that wrote each path
-	for i := len(attempts) - 1; i >= 0 && err == nil; i-- {
-		err = l.addAttempt(ctx, j, &attempts[i], writer)
+	if err := l.addAttempts(ctx, j, failedMember); err != nil || !shipped.Continues(&j.Spec) {
+		return err
 	}
-	wrote := func(c *change) bool {
-		return c.Job() == shipped.Name(j) && c.Kind != tree.Dir && c.Kind != shipped.Gone
-	}
-	if files := slices.Concat(l.own[own:], l.inherited[inherited:]); j.State != entropy.Succeeded {
-		if i := slices.IndexFunc(files, wrote); i >= 0 && !slices.Contains(l.failed, shipped.Name(j)+files[i].member()) {
-			l.failed = append(l.failed, shipped.Name(j)+files[i].member())
+	if saved, _ := shipped.LastSaved(j); saved == nil {
+		if err := l.addPredecessors(ctx, j); err != nil {
+			return err
 		}
 	}
-	if err == nil {
-		err = l.addLost(ctx, j)
-	}
-	if saved, _ := shipped.LastSaved(j); err == nil && shipped.IsHere(&j.Spec) && saved == nil {
-		return l.addPredecessors(ctx, j)
-	}
-	return err
+	return l.addParent(ctx, j)
 }
 
-// current returns the attempts whose changes count. Those of a --here job include the changes of earlier attempts.
+// current returns the attempts whose changes count. Those of a batch or --here job include the changes of earlier attempts.
 func current(j *entropy.Job) []entropy.Attempt {
-	if j.Spec.Here != nil {
+	if shipped.Continues(&j.Spec) {
 		return shipped.SinceSaved(j)
 	}
 	return j.Attempts
 }
 
-func (l *listing) addAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attempt, writer map[string]int) error {
+// addAttempts lists the changes and the recovered files of the attempts that have ended.
+func (l *listing) addAttempts(ctx context.Context, j *entropy.Job, failedMember bool) error {
+	writer, name := map[string]int{}, shipped.Name(j) // writer has the last attempt that wrote each path
+	for _, t := range slices.Backward(current(j)) {
+		if t.EndedAt == nil {
+			continue
+		}
+		states, err := l.readAttempt(ctx, j, &t)
+		if err != nil {
+			return err
+		}
+		for _, s := range states {
+			s.Entries = slices.DeleteFunc(s.Entries, func(e shipped.Entry) bool {
+				writer[e.Path] = max(writer[e.Path], t.Number)
+				return writer[e.Path] != t.Number
+			})
+			unfinished := func(e shipped.Entry) bool {
+				return e.Failed && e.Job() == name && e.Kind != tree.Dir && e.Kind != shipped.Gone
+			}
+			if failedMember {
+				s.SetFailedAside(j)
+			} else if slices.ContainsFunc(s.Entries, unfinished) && !slices.Contains(l.failed, name) {
+				l.failed = append(l.failed, name)
+			}
+			l.addState(j, &t, &s)
+		}
+	}
+	return l.addLost(ctx, j)
+}
+
+// readAttempt returns the states that an attempt's nodes saved, and prints its warnings.
+func (l *listing) readAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attempt) (states []shipped.State, _ error) {
 	for _, note := range t.Notes { // an attached client has seen them in the job's output
 		if j.Spec.Console == nil && reasons.Warning.In(note) && len(l.warned) < maxConflicts && !slices.Contains(l.warned, note) {
 			l.warned = append(l.warned, note)
 			l.Notef("job %s: %s", shipped.Name(j), note)
 		}
 	}
+	if shipped.InArtifacts(j, t) {
+		l.stored = cmp.Or(l.stored, j)
+		return shipped.ReadArtifacts(j, t, l.reader(ctx))
+	}
 	if j.Spec.Project != nil && t.StartedAt != nil && t.Usage == nil && len(t.Deliveries)+len(shipped.LostCopies(j, t)) == 0 {
 		l.Notef("warning: %s", shipped.Unsaved(j, t))
 	}
-	byRank := func(a, b jobs.FileDelivery) int { return t.Member(a.AssignmentID) - t.Member(b.AssignmentID) }
-	for _, d := range slices.SortedFunc(slices.Values(t.Deliveries), byRank) {
-		if d.Recovered {
-			continue
+	for _, d := range t.Deliveries {
+		if !d.Recovered {
+			s, err := l.readDelivery(ctx, j, t, &d)
+			if states = append(states, s); err != nil {
+				return nil, err
+			}
 		}
-		s, err := l.readDelivery(ctx, j, t, &d)
-		if err != nil {
-			return err
-		}
-		s.Entries = slices.DeleteFunc(s.Entries, func(e shipped.Entry) bool {
-			writer[e.Path] = max(writer[e.Path], t.Number)
-			return writer[e.Path] != t.Number
-		})
-		l.addState(j, t, &s)
 	}
-	return nil
+	return states, nil
 }
 
 // readDelivery returns the changes of a delivery, and records what is missing from them.
@@ -252,7 +261,7 @@ func (l *listing) readDelivery(ctx context.Context, j *entropy.Job, t *entropy.A
 	if d.Changes == nil {
 		return shipped.State{}, nil
 	}
-	s, err := l.tree(ctx, j, t, d)
+	s, err := shipped.ReadTree(j, t, d, l.reader(ctx))
 	if code := entropy.ErrorCode(err); code == entropy.CodeNotFound || code == entropy.CodeInvalid {
 		l.lack(err)
 		return shipped.State{}, nil
@@ -270,19 +279,13 @@ func (l *listing) addState(j *entropy.Job, t *entropy.Attempt, s *shipped.State)
 	slices.SortFunc(s.Entries, func(a, b shipped.Entry) int { return shipped.ByContent(&a, &b) })
 	project := j.SpecOf(t).Project
 	for _, e := range s.Entries {
-		c, list := &change{Entry: e, from: j, project: project}, &l.own
-		if !e.At.Equal(*t.EndedAt) {
-			list = &l.inherited
-			if i := slices.IndexFunc(l.byPath[e.Path], func(old *change) bool { return old.Writer == e.Writer && old.At.Equal(e.At) }); i >= 0 {
-				l.byPath[e.Path][i].shared = true
-				continue
-			}
+		if c := (&change{Entry: e, from: j, project: project, index: len(l.of)}); l.writes.Add(&c.Entry) {
+			l.of[&c.Entry] = c
 		}
-		*list, l.byPath[e.Path] = append(*list, c), append(l.byPath[e.Path], c)
 	}
 }
 
-// addPredecessors lists the changes that a --here job would have started with, if it saved none itself.
+// addPredecessors lists the changes that a batch or --here job would have started with, if it saved none itself.
 func (l *listing) addPredecessors(ctx context.Context, j *entropy.Job) error {
 	for _, id := range predecessors(&j.Spec) {
 		if l.added[id] {
@@ -295,9 +298,7 @@ func (l *listing) addPredecessors(ctx context.Context, j *entropy.Job) error {
 			l.lack(err)
 		case err != nil:
 			return err
-		case !dirid.ModeOf(&up.Spec).MayBeInCopy() || up.Principal != j.Principal || !shipped.SameDirectory(&up.Spec, &j.Spec):
-		case up.Spec.Batch != nil:
-			l.Notef("warning: job %s saved no files, so fetch its dependency %s separately", shipped.Name(j), shipped.Name(up))
+		case !shipped.Continues(&up.Spec) || up.Principal != j.Principal || !shipped.SameDirectory(&up.Spec, &j.Spec):
 		default:
 			if err := l.add(ctx, up, false); err != nil {
 				return err
@@ -307,12 +308,28 @@ func (l *listing) addPredecessors(ctx context.Context, j *entropy.Job) error {
 	return nil
 }
 
-// predecessors returns the job that a job retries, and its dependencies.
+// addParent lists the changes of the job that submitted a batch job; see [shipped.Encloses].
+func (l *listing) addParent(ctx context.Context, j *entropy.Job) error {
+	if j.Spec.Batch == nil || j.Parent() == "" || l.added[j.Parent()] {
+		return nil
+	}
+	l.added[j.Parent()] = true
+	parent, err := l.service.Job(ctx, j.Parent())
+	switch code := entropy.ErrorCode(err); {
+	case code == entropy.CodeNotFound || code == entropy.CodeForbidden: // pruned, or hidden from an actor
+		return nil
+	case err != nil || !shipped.Encloses(parent, j) || parent.FilesDeletedAt != nil:
+		return err
+	}
+	return l.add(ctx, parent, false)
+}
+
+// predecessors returns the job that a job retries, and the dependencies whose files it may get.
 func predecessors(spec *entropy.JobSpec) (ids []entropy.JobID) {
 	if spec.RetryOf != "" {
 		ids = append(ids, spec.RetryOf)
 	}
-	for _, d := range spec.After {
+	for _, d := range shipped.Dependencies(spec) {
 		ids = append(ids, d.Job)
 	}
 	return ids

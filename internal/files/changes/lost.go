@@ -28,23 +28,6 @@ func ScanWritten(dir string, since time.Time, accept func(name string, info fs.F
 	return l
 }
 
-// fetchLost writes the recovered files of batch jobs into dir, by the rules for other jobs.
-func (f *fetcher) fetchLost(ctx context.Context, jobs []*entropy.Job, dir string) error {
-	lost := newFetcher(f.service, f.Observer)
-	lost.Brief, lost.ignoreEdits = true, true
-	for _, j := range jobs {
-		if err := lost.addLost(ctx, j); err != nil {
-			return err
-		}
-	}
-	if len(lost.own) == 0 {
-		return lost.missing
-	}
-	err := lost.run(ctx, lost.stored, dir)
-	f.written = append(f.written, lost.written...)
-	return err
-}
-
 // addLost lists the recovered files of a job's attempts.
 func (l *listing) addLost(ctx context.Context, j *entropy.Job) error {
 	for i := 0; i < len(j.Attempts) && j.FilesDeletedAt == nil; i++ {

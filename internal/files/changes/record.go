@@ -15,21 +15,25 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 // record remembers which version of each path was last fetched into a directory. It is an append-only file in the user's
-// cache, with lines of the form "VERSION MILLISECONDS OWNER FROM FAILED PATH", which batch fetches and the Python client
-// share. Without it, a fetch takes earlier results for the user's edits, and keeps them.
+// cache, with lines of the form "VERSION MILLISECONDS OWNER FROM FAILED PATH".
+// Without it, a fetch takes earlier results for the user's edits, and keeps them.
 //
-// The lines "submitted ID MILLISECONDS" and "settled ID" track the directory's --here jobs.
+// The lines "submitted ID MILLISECONDS" and "settled ID" track the directory's jobs. The line "directory ID" tells
+// a directory from an earlier one at the same path.
 type record struct {
 	file   string
 	latest map[string]fetched
 	aside  map[[2]string]fetched // versions that went to a job's folder, by their own path and version
 	added  []byte
+	id     string // of the directory
+	newID  bool   // the file lacks that ID
 
 	jobs      []entropy.JobID         // in order of submission
 	submitted map[entropy.JobID]int64 // in Unix milliseconds, by this host's clock
@@ -40,8 +44,9 @@ type fetched struct {
 	version string
 	ended   int64         // when the attempt that wrote it ended, in Unix milliseconds
 	owner   string        // job-NUMBER or slurm-NUMBER, after the job that wrote it
-	from    entropy.JobID // the job whose changes it was fetched from; "" for a batch job
+	from    entropy.JobID // the job whose changes it was fetched from
 	failed  bool          // the job that wrote it did not succeed
+	stale   bool          // it was fetched into an earlier directory at the same path
 }
 
 // readRecord loads the record of a directory, whose path must be absolute and free of links.
@@ -54,6 +59,11 @@ func readRecord(dir string) *record {
 	for line := range strings.SplitSeq(string(text), "\n") {
 		r.apply(line)
 	}
+	now, _ := dirid.Of(dir) // without an ID, a new directory counts as the old one
+	id := fmt.Sprint(now.Inode, "-", now.Born)
+	if r.newID = id != r.id; r.newID {
+		r.apply("directory " + id)
+	}
 	return r
 }
 
@@ -61,6 +71,12 @@ func (r *record) apply(line string) {
 	switch fields := strings.SplitN(line, " ", 6); {
 	case len(fields) == 2 && fields[0] == "settled":
 		r.settled[entropy.JobID(fields[1])] = true
+	case len(fields) == 2 && fields[0] == "directory":
+		for name, f := range r.latest {
+			f.stale = f.stale || r.id != "" && r.id != fields[1]
+			r.latest[name] = f
+		}
+		r.id = fields[1]
 	case len(fields) == 3 && fields[0] == "submitted":
 		id := entropy.JobID(fields[1])
 		r.jobs = append(r.jobs, id)
@@ -70,8 +86,8 @@ func (r *record) apply(line string) {
 		if err != nil {
 			return
 		}
-		f := fetched{fields[0], ended, fields[2], entropy.JobID(fields[3]), fields[4] == "true"}
-		if folder := folderOf(fields[5]); folder != "" {
+		f := fetched{fields[0], ended, fields[2], entropy.JobID(fields[3]), fields[4] == "true", false}
+		if folder := shipped.FolderOf(fields[5]); folder != "" {
 			r.aside[[2]string{fields[5][len(folder)+1:], f.version}] = f
 		} else {
 			r.latest[fields[5]] = f
@@ -109,7 +125,7 @@ func Fetched(dir string) (results []string, folders map[string]bool) {
 	dir, folders = resolved(dir), map[string]bool{}
 	ignores, _ := fs.Glob(os.DirFS(dir), "*-*.files/.gitignore") // the pattern is valid
 	for _, name := range ignores {
-		if text, _ := os.ReadFile(filepath.Join(dir, name)); string(text) == ignoreAll && folderOf(name) != "" {
+		if text, _ := os.ReadFile(filepath.Join(dir, name)); string(text) == ignoreAll && shipped.FolderOf(name) != "" {
 			folders[filepath.Dir(name)] = true
 		}
 	}
@@ -124,7 +140,7 @@ func Fetched(dir string) (results []string, folders map[string]bool) {
 		}
 	}
 	_ = d.Close() // a fetch warns of an unusable record
-	maps.DeleteFunc(latest, func(name string, _ fetched) bool { return !IsResult(name) })
+	maps.DeleteFunc(latest, func(name string, f fetched) bool { return f.version == deleted || !isResult(name) })
 	return slices.Sorted(maps.Keys(latest)), folders
 }
 
@@ -149,18 +165,18 @@ func resolved(dir string) string {
 	return dir
 }
 
-// IsResult reports whether a later job may need a fetched file: it is not in a cache, nor Slurm's default output file.
-func IsResult(name string) bool {
+// isResult reports whether a later job may need a fetched file: it is not in a cache, nor Slurm's default output file.
+func isResult(name string) bool {
 	output, _ := path.Match("slurm-*.out", name) // the pattern is valid
 	return !output && !shipped.IsCache(name)
 }
 
 func (r *record) add(name string, f fetched) {
 	old := r.latest[name]
-	if folder := folderOf(name); folder != "" {
+	if folder := shipped.FolderOf(name); folder != "" {
 		old = r.aside[[2]string{name[len(folder)+1:], f.version}]
 	}
-	if old.version != f.version || old.ended < f.ended {
+	if old.version != f.version || old.ended < f.ended || old.stale {
 		r.appendf("%s %d %s %s %t %s", f.version, f.ended, f.owner, f.from, f.failed, name)
 	}
 }
@@ -175,6 +191,9 @@ func (r *record) save() error {
 	f, err := os.OpenFile(r.file, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
+	}
+	if r.newID {
+		r.added = append([]byte("directory "+r.id+"\n"), r.added...)
 	}
 	_, err = f.Write(r.added)
 	return cmp.Or(err, f.Close())

@@ -38,7 +38,7 @@ func (r *recovery) load(ctx context.Context, id entropy.JobID) map[[2]string]str
 				continue
 			}
 			text := fmt.Sprintf("entropy fetch %s -O DIR", ref(j))
-			m, err := r.manifest(ctx, id, d.Changes.SHA256)
+			m, err := r.reader(ctx).Manifest(id, d.Changes.SHA256)
 			for i := 0; err == nil && i < len(m.Entries); i++ {
 				e := shipped.FromTree(&m.Entries[i], m.Blobs)
 				commands[[2]string{e.Path, versionOf(&e)}] = text

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -33,6 +32,13 @@ type List struct {
 	// Continued means that other jobs or attempts may start from the changes. They then include files with only a new
 	// mode or time, and are stored even if there are none.
 	Continued bool
+	Extra
+}
+
+// Extra is what the changes of a batch job pass on besides the scanned entries.
+type Extra struct {
+	Restored          shipped.Index `json:",omitempty"` // the entries that came from a checkpoint
+	Conflicts, Copies []string      `json:",omitempty"` // see [shipped.State]
 }
 
 // Start describes a working directory before its job ran.
@@ -42,8 +48,13 @@ type Start struct {
 	Continued bool                   // see [List]
 	Aliases   []string               // other paths at which the job saw the directory; "" is ignored
 	Built     string                 // the directory from which the setup copied generated files, or ""
+	Removed   string                 // an entry that the worker has removed, or ""
+	Live      bool                   // the job still runs, so unreadable entries are not made readable
+	Extra
 
-	// Committed is called for each shipped .git directory whose references the job has changed. It may be nil.
+	// Incomplete is called with List.Problem. It may be nil.
+	Incomplete func(problem string)
+	// Committed is called for each .git directory whose references the job has changed. It may be nil.
 	Committed func(dir string)
 	// HasPath is called for changed files that contain an alias, or Workspaces, the directory that holds those of all jobs.
 	// It may be nil.
@@ -56,7 +67,7 @@ type Start struct {
 
 // Scan lists the entries of dir that are new, written or deleted, except environments, caches and .git.
 func Scan(dir string, start *Start) (l List) {
-	l.Continued = start.Continued
+	l.Continued, l.Extra = start.Continued, start.Extra
 	root, err := os.OpenRoot(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return l
@@ -64,7 +75,14 @@ func Scan(dir string, start *Start) (l List) {
 		return List{Problem: "the working directory cannot be read"}
 	}
 	defer root.Close()
-	missing := maps.Clone(start.Entries)
+	delete(start.Entries, start.Removed)
+	missing := make(map[string]bool, len(start.Entries))
+	for name := range start.Entries {
+		missing[name] = true
+	}
+	for name, e := range start.Restored {
+		missing[name] = missing[name] || e.Kind != shipped.Gone
+	}
 	_ = jobfs.Walk(root, ".", func(name string, d fs.DirEntry, err error) error { // errors are recorded in l
 		switch delete(missing, name); {
 		case err != nil, name == ".":
@@ -77,20 +95,24 @@ func Scan(dir string, start *Start) (l List) {
 				return fs.SkipDir
 			}
 		case !jobs.LocalPath(name):
-			l.Problem = "a file name has a line break, or is not valid UTF-8"
+			l.Problem = fmt.Sprintf("the name %.100q has a line break, or is not valid UTF-8", name)
 		default:
 			err = l.add(root, name, d, start)
 		}
 		if err != nil {
-			l.Problem = "a file or directory cannot be read"
+			l.Problem = fmt.Sprintf("%.100q cannot be read", name)
 		}
 		return nil
 	})
-	for name := range missing {
-		if l.Problem == "" && !InGit(name) { // an incomplete walk misses files that exist
+	if start.Incomplete != nil {
+		start.Incomplete(l.Problem)
+	}
+	for name, given := range missing {
+		if given && l.Problem == "" && !InGit(name) { // an incomplete walk misses files that exist
 			l.Entries = append(l.Entries, tree.Entry{Kind: shipped.Gone, Path: name})
 		}
 	}
+	l.countRecreated()
 	l.Given = shipped.Index{}
 	for _, e := range l.Entries {
 		if old := start.Entries[e.Path]; old != nil {
@@ -100,16 +122,33 @@ func Scan(dir string, start *Start) (l List) {
 	return l
 }
 
-// Disposable reports whether a directory is an installed environment or a cache. CACHEDIR.TAG does not count, because
+// countRecreated makes the touched files beside a deletion count as written, even with their old content and time. The job may
+// have emptied the directory and created them again, while a parallel job deleted them.
+func (l *List) countRecreated() {
+	emptied := map[string]bool{}
+	for _, e := range l.Entries {
+		if e.Kind == shipped.Gone && l.Continued {
+			emptied[path.Dir(e.Path)] = true
+		}
+	}
+	for i := range l.Entries {
+		if e := &l.Entries[i]; emptied[path.Dir(e.Path)] {
+			e.SHA256 = ""
+		}
+	}
+}
+
+// disposable reports whether a directory is an installed environment or a cache. CACHEDIR.TAG does not count, because
 // build tools put it beside their results.
 func Disposable(root *os.Root, dir string) bool {
 	base := path.Base(dir)
 	return base == "node_modules" || base == ".venv" || shipped.IsCache(base+"/") || jobfs.IsEnvironment(root, dir)
 }
 
-// checkReferences reports an omitted directory if it is a shipped repository in which the job has written a reference.
+// checkReferences reports an omitted directory if it is a repository in which the job has written a reference. A new one
+// counts only in a copy of the user's directory.
 func (s *Start) checkReferences(root *os.Root, dir string) {
-	if s.Committed == nil || s.Entries[dir+"/HEAD"] == nil {
+	if s.Committed == nil || s.Entries[dir+"/HEAD"] == nil && (!s.Continued || !InGit(dir)) {
 		return
 	}
 	written := false
@@ -148,8 +187,11 @@ func (l *List) add(root *os.Root, name string, d fs.DirEntry, start *Start) erro
 	switch d.Type() {
 	case fs.ModeDir:
 		info, err := d.Info()
-		if err != nil || old.Kind == tree.Dir {
+		if err != nil {
 			return err
+		}
+		if start.makeReadable(root, name, info, 0o500); old.Kind == tree.Dir {
+			return nil
 		}
 		l.Entries = append(l.Entries, tree.Entry{Kind: tree.Dir, Path: name, Modified: info.ModTime().UnixNano()})
 	case fs.ModeSymlink:
@@ -165,7 +207,11 @@ func (l *List) add(root *os.Root, name string, d fs.DirEntry, start *Start) erro
 				target, _ = filepath.Rel(path.Join(dir, name, ".."), target) // cannot fail: both paths are absolute
 			}
 		}
-		l.Entries = append(l.Entries, tree.Entry{Kind: tree.Link, Path: name, Target: target})
+		info, err := d.Info()
+		if err == nil {
+			l.Entries = append(l.Entries, tree.Entry{Kind: tree.Link, Path: name, Target: target, Modified: info.ModTime().UnixNano()})
+		}
+		return err
 	case 0:
 		return l.addFile(root, name, d, old, start)
 	}
@@ -183,6 +229,7 @@ func (l *List) addFile(root *os.Root, name string, d fs.DirEntry, old tree.Entry
 			return err
 		}
 	}
+	start.makeReadable(root, name, info, 0o400)
 	f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // the agent must not upload what the job may not read
 	if err != nil {
 		return err
@@ -195,6 +242,13 @@ func (l *List) addFile(root *os.Root, name string, d fs.DirEntry, old tree.Entry
 	l.Entries = append(l.Entries, tree.Entry{Kind: tree.File, Path: name, Mode: uint32(info.Mode().Perm()), Size: info.Size(),
 		SHA256: old.SHA256, Modified: info.ModTime().UnixNano()})
 	return nil
+}
+
+// makeReadable gives the owner of a file or directory the permissions that saving it takes.
+func (s *Start) makeReadable(root *os.Root, name string, info fs.FileInfo, need fs.FileMode) {
+	if info.Mode()&need != need && !s.Live && s.accept == nil {
+		_ = root.Chmod(name, info.Mode().Perm()|need) // reading it reports the error
+	}
 }
 
 // generated reports whether a file, such as a compiled module, is as the setup left it. It belongs to the environment.

@@ -37,7 +37,8 @@ func ListStored(ctx context.Context, service entropy.Service, j *entropy.Job) (s
 		return Stored{Missing: []string{"its files were deleted at " + j.FilesDeletedAt.Format(time.RFC3339)}}, nil
 	}
 	l := newListing(service, Observer{Notef: func(string, ...any) {}})
-	err := l.addStoredChanges(ctx, j)
+	l.asked[shipped.Name(j)] = true
+	err := l.addAttempts(ctx, j, false)
 	if s.Hidden = entropy.ErrorCode(err) == entropy.CodeForbidden; err != nil && !s.Hidden {
 		return s, err
 	}
@@ -50,24 +51,21 @@ func ListStored(ctx context.Context, service entropy.Service, j *entropy.Job) (s
 	if artifactsPruned(ctx, service, j) {
 		s.Missing = append(s.Missing, "its artifacts were pruned under the retention rules")
 	} else {
-		l.addArtifacts(j, "", l.own)
+		l.addArtifacts(j, "")
 	}
-	s.Files, s.Missing = storedFiles(j, l.changes()), slices.Compact(s.Missing)
+	all, _ := l.changes()
+	s.Files, s.Missing = l.storedFiles(all), slices.Compact(s.Missing)
 	return s, nil
 }
 
-// addStoredChanges lists the changes and the recovered files of the attempts that have ended.
-func (l *listing) addStoredChanges(ctx context.Context, j *entropy.Job) error {
-	writer := map[string]int{}
-	for _, t := range slices.Backward(current(j)) {
-		if t.EndedAt == nil {
-			continue
-		}
-		if err := l.addAttempt(ctx, j, &t, writer); err != nil {
-			return err
-		}
+// Names returns the files that [Fetch] would write into an empty directory. If some are unavailable, it also returns an error.
+func Names(ctx context.Context, service entropy.Service, j *entropy.Job, o Observer) ([]StoredFile, error) {
+	l := newListing(service, o)
+	if err := l.add(ctx, j, true); err != nil {
+		return nil, err
 	}
-	return l.addLost(ctx, j)
+	all, _, err := l.selected()
+	return l.storedFiles(all), cmp.Or(l.missing, err)
 }
 
 // whyMissing words an error of the listing for a reader who is looking at the job.
@@ -96,16 +94,15 @@ func artifactsPruned(ctx context.Context, service entropy.Service, j *entropy.Jo
 }
 
 // storedFiles gives each change its path. A second version of a path goes to the job's folder, as in a fetch.
-func storedFiles(j *entropy.Job, all []*change) []StoredFile {
+func (l *listing) storedFiles(all []*change) []StoredFile {
 	files, versions := make([]StoredFile, 0, len(all)), make(map[string]string, len(all))
 	for _, c := range all {
-		if c.Kind != tree.File && c.Kind != tree.Link || j.Spec.Batch != nil && shipped.IsState(c.Path) {
+		if c.Kind != tree.File && c.Kind != tree.Link {
 			continue
 		}
-		f, version := StoredFile{File: fileOf(c, ""), Inherited: c.Job() != shipped.Name(j)}, versionOf(&c.Entry)
+		f, version := StoredFile{File: fileOf(c, ""), Inherited: !l.asked[c.Job()]}, versionOf(&c.Entry)
 		if f.Name = c.Path; versions[f.Name] != "" && versions[f.Name] != version {
-			_, below, _ := strings.Cut(c.AsidePath(), "/")
-			f.Name = "job-" + c.Job() + ".files/" + below
+			f.Name = c.SetAside().Path
 		}
 		if versions[f.Name] == "" {
 			files, versions[f.Name] = append(files, f), version

@@ -8,13 +8,14 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 // maxRecent limits the jobs, and the members of each array, that [Directory.Unfetched] looks up.
 const maxRecent = 4
 
-// Submitted records that a --here job was submitted from the directory, at a time by this host's clock.
+// Submitted records that a batch or --here job was submitted from the directory, at a time by this host's clock.
 func (d *Directory) Submitted(id entropy.JobID, spec *entropy.JobSpec, at time.Time) {
 	d.record.submit(id, at.UnixMilli())
 	for _, up := range predecessors(spec) { // their files come with this job's
@@ -60,7 +61,7 @@ func (d *Directory) lacks(ctx context.Context, service entropy.Service, j *entro
 		if sent.Changes == nil || sent.Recovered {
 			return sent.Pending
 		}
-		m, err := newRemote(service, nil).manifest(ctx, j.ID, sent.Changes.SHA256)
+		m, err := newRemote(service, nil).reader(ctx).Manifest(j.ID, sent.Changes.SHA256)
 		return err == nil && slices.ContainsFunc(m.Entries, func(e tree.Entry) bool { return e.Kind == tree.File && d.record.latest[e.Path].version != e.SHA256 })
 	})
 }
@@ -73,7 +74,7 @@ func (r *record) submittedAt(j *entropy.Job) int64 {
 // leftOver reports whether a local file was neither shipped nor fetched, and is older than the submission, like the
 // ignored output of a local run. A modification time can mislead, so such a file must be kept when it is replaced.
 func (d *Directory) leftOver(name string) bool {
-	if _, known := d.record.latest[name]; known || d.sent == 0 || d.shipped[name] || folderOf(name) != "" {
+	if _, known := d.record.latest[name]; known || d.sent == 0 || d.shipped[name] || shipped.FolderOf(name) != "" {
 		return false
 	}
 	info, err := d.root.Lstat(name)

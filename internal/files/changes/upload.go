@@ -44,7 +44,8 @@ func (p *Packed) Upload(ctx context.Context, start *shipped.State, to Sender) (_
 	if len(writes) == 0 && !p.list.Continued {
 		return nil, problem
 	}
-	end := start.Continue(writes, p.list.Given)
+	begun := shipped.State{Entries: start.Entries, Conflicts: slices.Concat(start.Conflicts, p.list.Conflicts), Copies: slices.Concat(start.Copies, p.list.Copies)}
+	end := begun.Continue(writes, p.list.Given, p.list.Restored)
 	manifest, state, err := end.EncodeTree()
 	for _, text := range [][]byte{state, manifest} {
 		if err == nil {

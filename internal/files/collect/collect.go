@@ -28,8 +28,6 @@ type Wanted struct {
 	Inputs    string            // the input directory, which symlinks may point into; "" means none
 	Names     map[string]string // maps the container paths of these directories to host paths
 	Globs     []string          // patterns to match in the working and artifact directories; see jobs.ArtifactPatterns
-	// Written collects every file in the working directory, except unchanged inputs.
-	Written bool
 	// Given lists the inputs that were in the working directory when the run began. Wildcards skip those whose content
 	// is unchanged.
 	Given []entropy.Input
@@ -47,8 +45,7 @@ type Wanted struct {
 	Shared bool
 	// MaxBytes limits the total size of the files; 0 means no limit. Files that do not fit are skipped.
 	MaxBytes int64
-	// Unhashed leaves the artifacts' SHA256 empty, so that the search takes no longer for large files. With Written, small
-	// files are still hashed.
+	// Unhashed leaves the artifacts' SHA256 empty, so that the search takes no longer for large files.
 	Unhashed bool
 }
 
@@ -88,12 +85,6 @@ func Find(ctx context.Context, w Wanted) (Found, error) {
 	}
 	if c.artifacts != nil {
 		c.tree(c.artifacts, ".", ".")
-	}
-	if w.Written && c.workdir != nil {
-		c.beginSearch()
-		c.wild, c.undeclared = true, true
-		c.tree(c.workdir, ".", ".")
-		c.undeclared = false
 	}
 	var missing []string
 	for _, g := range w.Globs {
@@ -167,8 +158,6 @@ type collector struct {
 	followed int                       // number of directory symlinks followed
 
 	visitedSize, skippedSize int // see remember
-
-	undeclared bool // the search is for Wanted.Written, and not for a pattern
 
 	wild   bool                      // the current pattern has wildcards
 	given  int                       // number of unchanged inputs that wildcards skipped
@@ -299,9 +288,6 @@ func (c *collector) add(at *place, rel, name string) {
 // to fit into a request.
 const maxNames = service.MaxRequest / 4
 
-// maxQuickHash is the size of a small file, in bytes; see Wanted.Unhashed.
-const maxQuickHash = 1 << 20
-
 // digest hashes a file up to its current size, so that it finishes even if the file keeps growing.
 // It also returns the file's ctime. For statOnly, see Wanted.Unhashed.
 func (c *collector) digest(at *place, rel string, file File, statOnly bool) (a entropy.Artifact, changed time.Time, err error) {
@@ -316,7 +302,7 @@ func (c *collector) digest(at *place, rel string, file File, statOnly bool) (a e
 	if mode := uint32(fi.Mode().Perm()); mode != 0o644 {
 		a.Mode = mode
 	}
-	if statOnly && (!c.want.Written || fi.Size() > maxQuickHash) {
+	if statOnly {
 		a.Size = fi.Size()
 		return a, changedAt(fi), nil
 	}

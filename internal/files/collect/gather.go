@@ -17,13 +17,10 @@ import (
 // During a resource shortage it waits, and calls delayed, unless that is nil, after each try.
 // An error means that ctx ended. The completion is then unchanged.
 func Gather(ctx context.Context, c *jobs.Completion, spec *entropy.JobSpec, w Wanted, delayed func(error)) ([]File, error) {
-	if !keepsArtifacts(spec, c) && (!w.Written || !SavesCopy(spec, c)) {
+	if !keepsArtifacts(spec, c) {
 		return nil, nil
 	}
 	w.Globs, w.Failed = spec.Artifacts, c.Outcome != jobs.OutcomeSucceeded
-	if w.Written && !keepsArtifacts(spec, c) { // the next attempt continues from these files, so all must be kept
-		w.Globs, w.Failed = nil, false
-	}
 	if spec.Cwd != "" {
 		w.Since = c.StartedAt.Add(-time.Second) // allow for coarse file timestamps
 	}
@@ -51,9 +48,6 @@ func Gather(ctx context.Context, c *jobs.Completion, spec *entropy.JobSpec, w Wa
 			return nil, nil
 		}
 	}
-	if w.Written {
-		markReplaced(found.Artifacts, w.Given)
-	}
 	c.Artifacts, c.Unmatched = found.Artifacts, found.Unmatched
 	return found.Files, nil
 }
@@ -71,18 +65,7 @@ func keepsArtifacts(spec *entropy.JobSpec, c *jobs.Completion) bool {
 	return true
 }
 
-// SavesCopy reports whether a batch job's copy of the submitter's directory is saved after a run with this completion.
+// SavesCopy reports whether a job's copy of the submitter's directory is saved after a run with this completion.
 func SavesCopy(spec *entropy.JobSpec, c *jobs.Completion) bool {
 	return keepsArtifacts(spec, c) || c.Outcome == jobs.OutcomeStopped && c.Reason != entropy.ReasonSuperseded && c.Reason != entropy.ReasonCancel
-}
-
-// markReplaced records in each artifact the hash of the input file with the same name.
-func markReplaced(artifacts []entropy.Artifact, given []entropy.Input) {
-	sums := make(map[string]string, len(given))
-	for _, in := range given {
-		sums[in.Path] = in.SHA256
-	}
-	for i := range artifacts {
-		artifacts[i].Replaces = sums[artifacts[i].Name]
-	}
 }

@@ -14,7 +14,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 )
@@ -197,7 +196,7 @@ func (c *collector) file(at *place, rel, name string, kind fs.FileMode) int {
 		c.leaveOut(name, badName)
 	case kind != 0:
 		c.leaveOut(name, kindName(kind))
-	case c.wild && at == c.workdir && (name == rel || c.want.Written) && c.isGiven(rel):
+	case c.wild && at == c.workdir && name == rel && c.isGiven(rel):
 		c.given++
 		return 0
 	default:
@@ -249,10 +248,6 @@ func (c *collector) tree(at *place, rel, name string) (n int) {
 		c.leaveOut(name, badName)
 		return 0
 	}
-	if c.undeclared && rel != "." && jobfs.IsEnvironment(at.root, rel) && !c.hasInputs(rel) {
-		c.leaveOut(name, "an installed environment, which works only where it was built")
-		return 0
-	}
 	here := File{Root: at.dir, Name: rel}
 	if slices.Contains(c.path, here) {
 		c.leaveOut(name, errLinkCycle.Error())
@@ -276,11 +271,6 @@ func (c *collector) tree(at *place, rel, name string) (n int) {
 		}
 	}
 	return n
-}
-
-// hasInputs reports whether the run was given files in a directory.
-func (c *collector) hasInputs(dir string) bool {
-	return slices.ContainsFunc(c.want.Given, func(in entropy.Input) bool { return strings.HasPrefix(in.Path, dir+"/") })
 }
 
 // read returns a directory's entries, sorted by name.

@@ -8,10 +8,10 @@ import (
 
 func TestAStateIsCountedBeforeItIsDecoded(t *testing.T) {
 	many := strings.Repeat("0,", maxListed+1)
-	if _, err := readState(strings.NewReader(`{"entries":[` + many + `0]}`)); !strings.Contains(fmt.Sprint(err), "limit") {
+	if _, err := ReadState(strings.NewReader(`{"entries":[` + many + `0]}`)); !strings.Contains(fmt.Sprint(err), "limit") {
 		t.Errorf("many entries: %v", err)
 	}
-	if _, err := readState(strings.NewReader(`{"conflicts":["\"` + many + `"]}`)); err != nil {
+	if _, err := ReadState(strings.NewReader(`{"conflicts":["\"` + many + `"]}`)); err != nil {
 		t.Errorf("commas in a string: %v", err)
 	}
 }

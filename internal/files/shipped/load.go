@@ -7,13 +7,10 @@ import (
 	"io"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
-	"github.com/entropy-fabric/entropy/internal/files/tree"
-	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
@@ -30,6 +27,9 @@ func Is(spec *entropy.JobSpec) bool { return spec.Batch != nil && dirid.ModeOf(s
 
 // IsHere is like [Is], for a --here job.
 func IsHere(spec *entropy.JobSpec) bool { return spec.Here != nil && dirid.ModeOf(spec).MayBeInCopy() }
+
+// Continues reports whether [Is] or [IsHere] is true: later attempts and dependent jobs start with the job's changes.
+func Continues(spec *entropy.JobSpec) bool { return Is(spec) || IsHere(spec) }
 
 // Name returns the job's number in the form used in the name of its output file.
 func Name(j *entropy.Job) string {
@@ -58,11 +58,7 @@ func LastSaved(j *entropy.Job) (saved, lost *entropy.Attempt) {
 }
 
 func hasSaved(j *entropy.Job, t *entropy.Attempt) bool {
-	if j.Spec.Here != nil {
-		return deliveryOf(t, 0).Changes != nil && t.EndedAt != nil
-	}
-	files, _ := filesOf(j, t)
-	return len(files) > 0 && (len(t.Members) == 0 || t.Members[0].End != entropy.EndLost) && !deliveryOf(t, 0).Pending
+	return deliveryOf(t, 0).Changes != nil && t.EndedAt != nil || InArtifacts(j, t)
 }
 
 // WorkerOf returns the worker that ran one of an attempt's assignments.
@@ -110,26 +106,18 @@ func SameDirectory(a, b *entropy.JobSpec) bool {
 	return x != nil && y != nil && x.Dir.Path == y.Dir.Path
 }
 
-func filesOf(j *entropy.Job, t *entropy.Attempt) (files []entropy.Artifact, attempt int) {
-	if t.End == entropy.EndSucceeded {
-		return j.Artifacts, 0
-	}
-	return t.Artifacts, t.Number
-}
-
 // Skip leaves a job out of the merge.
 func (m *Merge) Skip(id entropy.JobID) {
 	if m.added == nil {
-		m.added = map[entropy.JobID]bool{}
+		m.added, m.followed = map[entropy.JobID]bool{}, map[entropy.JobID]bool{}
 	}
 	m.added[id] = true
 }
 
-// Add merges the directory that j saved. If j was submitted by another job that used the same directory and has since
-// finished, Add merges that job's saved directory too.
-func (m *Merge) Add(ctx context.Context, j *entropy.Job) error {
+// Add merges the directory that j saved, and that of the job that submitted it; see [Encloses]. If j is merged as a member
+// of its array and did not succeed, its own files go aside.
+func (m *Merge) Add(ctx context.Context, j *entropy.Job, asMember bool) error {
 	m.Skip(j.ID)
-	m.equal.addJob(j)
 	saved, lost := LastSaved(j)
 	if lost != nil && !RanInPlace(j) && (lost.End != entropy.EndSucceeded || saved != nil) {
 		m.notef("%s", Unsaved(j, lost))
@@ -137,17 +125,26 @@ func (m *Merge) Add(ctx context.Context, j *entropy.Job) error {
 			m.notef("the files in the checkpoint of job %s are not passed on or fetched; to continue from it, run: entropy retry --resume %s", Name(j), j.ID)
 		}
 	}
-	if err := m.AddAttempt(ctx, j, saved); err != nil || j.Parent() == "" || m.added[j.Parent()] {
+	failed := asMember && j.State != entropy.Succeeded
+	if saved == nil || failed {
+		if err := m.addDependencies(ctx, j); err != nil {
+			return err
+		}
+	}
+	if err := m.AddAttempt(ctx, j, saved, failed); err != nil || j.Parent() == "" || m.added[j.Parent()] {
 		return err
 	}
 	m.Skip(j.Parent())
 	parents, err := m.available(ctx, entropy.Dependency{Job: j.Parent()})
-	for _, p := range parents {
-		if Is(&p.Spec) && Is(&j.Spec) && p.Spec.Batch.Dir.Path == j.Spec.Batch.Dir.Path && p.State.Terminal() && p.Number < j.Number {
-			return m.Add(ctx, p)
-		}
+	if i := slices.IndexFunc(parents, func(p *entropy.Job) bool { return Encloses(p, j) }); i >= 0 {
+		return m.Add(ctx, parents[i], false)
 	}
 	return err
+}
+
+// Encloses reports whether a job that has ended shares its directory with a batch job that it submitted.
+func Encloses(parent, j *entropy.Job) bool {
+	return Is(&parent.Spec) && Is(&j.Spec) && SameDirectory(&parent.Spec, &j.Spec) && parent.State.Terminal() && parent.Number < j.Number
 }
 
 func (m *Merge) notef(format string, args ...any) {
@@ -164,41 +161,31 @@ func (m *Merge) available(ctx context.Context, d entropy.Dependency) ([]*entropy
 	return slices.DeleteFunc(jobs, func(j *entropy.Job) bool { return j.FilesDeletedAt != nil }), err
 }
 
-// AddAttempt merges the files that an attempt's nodes saved. If t is nil, it merges the state that the job inherits
-// from its dependencies.
-func (m *Merge) AddAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attempt) error {
-	if t == nil {
-		s, err := m.dependenciesOf(ctx, j)
-		m.addState(&s)
-		return err
-	}
-	if j.Spec.Here != nil {
-		return m.addTrees(j, t)
-	}
-	for rank, files := range filesByNode(j, t) {
-		writer := writerName(j, rank)
-		if len(files) == 0 && rank > 0 {
-			m.notef("the files of job %s were not saved: worker %s was lost", writer, t.Members[rank].WorkerID)
-			continue
-		}
-		s, err := m.stateOf(ctx, j, files, jobs.MemberAssignment(t.AssignmentID, rank))
-		if err != nil {
-			return fmt.Errorf("job %s: %w", writer, err)
-		}
-		for i := range s.Entries {
-			e := &s.Entries[i]
-			if e.Writer == "" && t.EndedAt != nil {
-				e.sign(writer, *t.EndedAt, shippedAt(j))
-			}
-			if rank > 0 && e.Source != nil {
-				own := *e
-				own.Path, own.Writer, own.member = e.Source.Name, Name(j), true
-				m.Members = append(m.Members, own)
+// AddAttempt merges the files that an attempt's nodes saved, if t is not nil. For failed, see [State.SetFailedAside].
+func (m *Merge) AddAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attempt, failed bool) (err error) {
+	open := func(file *Source) (io.ReadCloser, error) { return m.Store.Open(ctx, file) }
+	var states []State
+	switch {
+	case t == nil:
+	case InArtifacts(j, t):
+		states, err = ReadArtifacts(j, t, open)
+	default:
+		states = make([]State, max(1, len(t.Members)))
+		for rank := 0; rank < len(states) && err == nil; rank++ {
+			if d := deliveryOf(t, rank); d.Changes != nil {
+				states[rank], err = ReadTree(j, t, &d, open)
+			} else {
+				m.notef("the files of job %s are not available", writerName(j, rank))
 			}
 		}
-		m.addState(&s)
 	}
-	return nil
+	for i := range states {
+		if failed {
+			states[i].SetFailedAside(j)
+		}
+		m.addState(&states[i])
+	}
+	return err
 }
 
 func writerName(j *entropy.Job, rank int) string {
@@ -221,113 +208,25 @@ func shippedAt(j *entropy.Job) (at int64) {
 	return cmp.Or(at, j.CreatedAt.UnixNano())
 }
 
-// filesByNode returns the artifacts of an attempt by rank, and by their path on that node.
-func filesByNode(j *entropy.Job, t *entropy.Attempt) []map[string]*Source {
-	nodes := make([]map[string]*Source, max(1, len(t.Members)))
-	for rank := range nodes {
-		nodes[rank] = map[string]*Source{}
-	}
-	files, attempt := filesOf(j, t)
-	first := slices.IndexFunc(files, func(a entropy.Artifact) bool { return a.Name == StateName(t.AssignmentID) }) // index of the first node's last file
-	for i, a := range files {
-		dir, name, _ := strings.Cut(a.Name, "/")
-		number, member := strings.CutPrefix(dir, "member-")
-		rank, _ := strconv.Atoi(number) // 0 if the text is not a number
-		if !member || i <= first || name == "" || rank < 1 || rank >= len(nodes) {
-			rank, name = 0, a.Name
+// addDependencies merges the directories that a job's dependencies saved, skipping those that no longer exist.
+func (m *Merge) addDependencies(ctx context.Context, j *entropy.Job) error {
+	for _, d := range Dependencies(&j.Spec) {
+		if m.followed[d.Job] {
+			continue
 		}
-		nodes[rank][name] = &Source{Artifact: a, Job: j.ID, Attempt: attempt, Index: i}
-	}
-	return nodes
-}
-
-// StateFile returns the artifact with the [State] that a batch job's first node saved last, or nil.
-func StateFile(j *entropy.Job) *Source {
-	if t, _ := LastSaved(j); t != nil {
-		return filesByNode(j, t)[0][StateName(t.AssignmentID)]
+		d.On, m.followed[d.Job] = jobs.OnEnd, true
+		jobs, err := m.available(ctx, d)
+		for i := 0; i < len(jobs) && err == nil; i++ {
+			if err = m.Add(ctx, jobs[i], jobs[i].ID != d.Job); j.State.Terminal() && !jobs[i].State.Terminal() {
+				m.conflicts = appendNew(m.conflicts, fmt.Sprintf(
+					"conflict: job %s ended before job %s, so the chain lacks that job's last changes; fetch it separately", Name(j), Name(jobs[i])))
+			}
+		}
+		if err != nil {
+			return err
+		}
 	}
 	return nil
-}
-
-// stateOf reads the state that one node saved with its files.
-func (m *Merge) stateOf(ctx context.Context, j *entropy.Job, files map[string]*Source, id entropy.AssignmentID) (State, error) {
-	if files[StateName(id)] == nil {
-		if Is(&j.Spec) {
-			m.notef("job %s saved only regular files, without links and deletions: its disk may have been full", Name(j))
-		}
-		return m.deriveState(ctx, j, files)
-	}
-	r, err := m.Store.Open(ctx, files[StateName(id)])
-	if err != nil {
-		return State{}, err
-	}
-	defer r.Close()
-	s, err := readState(r)
-	var missing []string
-	whole := s.Entries[:0]
-	for _, e := range s.Entries {
-		if e.Kind == tree.File {
-			if e.Source = files[e.Path]; e.Source == nil {
-				missing = append(missing, e.Path)
-				continue
-			}
-			e.SHA256 = e.Source.SHA256
-		}
-		whole = append(whole, e)
-	}
-	if s.Entries = whole; len(missing) > 0 {
-		m.notef("job %s could not save %s", Name(j), human.Some(missing, 5))
-	}
-	return s, err
-}
-
-// deriveState reconstructs the [State] of a node that saved its files but no state, as workers of earlier releases do.
-func (m *Merge) deriveState(ctx context.Context, j *entropy.Job, files map[string]*Source) (State, error) {
-	before, err := m.dependenciesOf(ctx, j)
-	s, got := State{Conflicts: before.Conflicts}, before.index()
-	for name, file := range files {
-		e := Entry{Kind: tree.File, Path: name, SHA256: file.SHA256, Source: file}
-		if old := got[name]; old != nil {
-			e.inherit(old, false)
-		}
-		if file.Replaces != "" {
-			e.replace(fromProject(Entry{Kind: tree.File, SHA256: file.Replaces}))
-		}
-		if !strings.HasPrefix(name, stateDir) {
-			s.Entries = append(s.Entries, e)
-		}
-	}
-	return s, err
-}
-
-// dependenciesOf merges the directories that a job's dependencies saved, skipping those that no longer exist. It caches
-// the result for other jobs with the same dependencies.
-func (m *Merge) dependenciesOf(ctx context.Context, j *entropy.Job) (State, error) {
-	if m.inherited == nil {
-		m.inherited = map[string]*Merge{}
-	}
-	key := fmt.Sprint(j.Spec.After)
-	before := m.inherited[key]
-	if before == nil {
-		before = &Merge{Store: m.Store, ReadTree: m.ReadTree, inherited: m.inherited}
-		m.inherited[key] = before
-		for _, d := range Dependencies(&j.Spec) {
-			d.On = jobs.OnEnd
-			jobs, err := m.available(ctx, d)
-			for i := 0; i < len(jobs) && err == nil; i++ {
-				if err = before.Add(ctx, jobs[i]); j.State.Terminal() && !jobs[i].State.Terminal() {
-					before.conflicts = appendNew(before.conflicts, fmt.Sprintf(
-						"conflict: job %s ended before job %s, so the chain lacks that job's last changes; fetch it separately", Name(j), Name(jobs[i])))
-				}
-			}
-			if err != nil {
-				return State{}, err
-			}
-		}
-	}
-	s, _ := before.Result()
-	m.Notes = appendNew(m.Notes, before.Notes...)
-	return s, nil
 }
 
 // Dependencies returns the dependencies from which a job inherits its directory's contents. For a --here job those
@@ -342,7 +241,7 @@ func Dependencies(spec *entropy.JobSpec) (from []entropy.Dependency) {
 		}
 		return from
 	}
-	return slices.DeleteFunc(slices.Clone(spec.After), func(d entropy.Dependency) bool { return slurm.ResultDepth(d.Into) == 0 })
+	return slices.DeleteFunc(slices.Clone(spec.After), func(d entropy.Dependency) bool { return !slurm.IsResultDir(d.Into) })
 }
 
 // HasPredecessors reports whether an assignment may continue with the files of earlier jobs or attempts.

@@ -21,14 +21,10 @@ func TestAFailedSetupDidNotRunInPlace(t *testing.T) {
 	}
 }
 
-// Workers of earlier releases save no state. A fetch may still overwrite only the version that the job started from.
+// Workers of release 0.3.0 saved no state. A fetch may still overwrite only the version that the job started from.
 func TestDerivedStateNamesTheReplacedVersion(t *testing.T) {
 	old := tree.Sum([]byte("old"))
-	files := map[string]*Source{"new": {}, "rewritten": {Artifact: entropy.Artifact{Replaces: old}}, StateName("inherited"): {}}
-	s, err := new(Merge).stateOf(t.Context(), new(entropy.Job), files, "a1")
-	if err != nil || len(s.Entries) != 2 {
-		t.Fatalf("%+v, %v", s, err)
-	}
+	s := deriveState(map[string]*Source{"new": {}, "rewritten": {Artifact: entropy.Artifact{Replaces: old}}})
 	for name, want := range map[string][]string{"new": nil, "rewritten": {old[:16]}} {
 		if got := s.index()[name].Replaces; !slices.Equal(got, want) {
 			t.Errorf("%s replaces %q, want %q", name, got, want)

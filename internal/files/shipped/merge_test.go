@@ -3,7 +3,6 @@ package shipped
 import (
 	"maps"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -16,18 +15,18 @@ import (
 type history struct {
 	*rand.Rand
 	now   int64
-	saved []Entry // each entry's Modified field holds its index
-	seen  []map[int64]bool
+	saved []Entry // each entry's writer is its index
+	seen  []map[string]bool
 }
 
 func (h *history) tick() int64 { h.now += int64(time.Second); return h.now }
 
 // write records a random write that follows the entry "old": it sets the content to "0" or "1", or deletes the file. If
 // old.Writer is empty, that entry is the original file that was submitted with the job.
-func (h *history) write(old *Entry, seen map[int64]bool, shipped, ended int64) Entry {
-	e := Entry{Kind: tree.File, Path: "f", SHA256: strconv.Itoa(h.IntN(2)), Changed: h.tick(), Modified: int64(len(h.saved))}
+func (h *history) write(old *Entry, seen map[string]bool, shipped, ended int64) Entry {
+	e := Entry{Kind: tree.File, Path: "f", SHA256: strconv.Itoa(h.IntN(2)), Modified: h.tick()}
 	if old.Kind != Gone && h.IntN(3) == 0 {
-		e.Kind, e.Changed = Gone, 0
+		e.Kind, e.Modified = Gone, 0
 	}
 	e.inherit(old, true)
 	e.sign(strconv.Itoa(len(h.saved)), time.Unix(0, ended), shipped)
@@ -35,36 +34,38 @@ func (h *history) write(old *Entry, seen map[int64]bool, shipped, ended int64) E
 	return e
 }
 
-// join merges the writes with the given indexes and checks the result. It returns the winning entry, and the indexes of
+// join merges the writes with the given indexes and checks the result. It returns the path's entry, and the writers of
 // the merged writes and of all earlier writes that they were based on.
-func (h *history) join(t *testing.T, ids []int) (*Entry, map[int64]bool) {
+func (h *history) join(t *testing.T, ids []int) (*Entry, map[string]bool) {
 	t.Helper()
 	var m Merge
-	seen := map[int64]bool{}
+	seen := map[string]bool{}
 	for _, i := range ids {
-		m.addState(&State{Entries: h.saved[i : i+1]})
+		m.addState(&State{Entries: []Entry{h.saved[i]}})
 		maps.Copy(seen, h.seen[i])
 	}
-	s, losers := m.Result()
-	winner, differ := &s.Entries[0], false
-	if seen[winner.Modified] {
-		t.Fatalf("of %v, write %s wins although it was replaced: %+v", ids, winner.Writer, h.saved)
+	s := m.Result()
+	got := s.index()
+	if !got["f"].Contested() && seen[got["f"].Writer] {
+		t.Fatalf("of %v, write %s stays although it was replaced: %+v", ids, got["f"].Writer, h.saved)
 	}
+	versions := map[string]bool{}
 	for _, i := range ids {
 		e := h.saved[i]
-		lost := !seen[e.Modified] && e.Version() != winner.Version()
-		if kept := slices.ContainsFunc(losers, func(l Entry) bool { return l.Writer == e.Writer }); kept != (lost && e.Kind != Gone) {
-			t.Fatalf("of %v, write %d: lost %t, kept %t: %+v", ids, i, lost, kept, h.saved)
+		if aside := got[e.SetAside().Path]; !seen[e.Writer] && e.Kind != Gone && aside == nil && got["f"].Version() != e.Version() {
+			t.Fatalf("of %v, write %d is lost: %+v", ids, i, h.saved)
+		} else if aside != nil && (seen[e.Writer] || !got["f"].Contested()) {
+			t.Fatalf("of %v, write %d is set aside without a contest: %+v", ids, i, h.saved)
 		}
-		if lost && winner.Kind == Gone && e.At.Equal(winner.At) {
-			t.Fatalf("of %v, one node's deletion beats write %d: %+v", ids, i, h.saved)
+		if !seen[e.Writer] {
+			versions[e.Version()] = true
 		}
-		differ, seen[e.Modified] = differ || lost, true
+		seen[e.Writer] = true
 	}
-	if differ != strings.Contains(strings.Join(s.Conflicts, ""), "has only") {
-		t.Fatalf("of %v, the conflicts are %q: %+v", ids, s.Conflicts, h.saved)
+	if contested := got["f"].Contested(); contested != (len(m.Notes) > 0) || contested && len(versions) < 2 {
+		t.Fatalf("of %v, the conflicts are %q: %+v", ids, m.Notes, h.saved)
 	}
-	return winner, seen
+	return got["f"], seen
 }
 
 func TestMergeFollowsWritesAndNotContents(t *testing.T) {
@@ -74,27 +75,87 @@ func TestMergeFollowsWritesAndNotContents(t *testing.T) {
 		end := func() int64 { return h.now + int64(5+h.IntN(9))*int64(time.Second) }
 		// The first job submits a child job, before or after its own write. Either job may end first.
 		if parent := h.write(project, nil, submitted, end()); parent.Kind != Gone && h.IntN(3) > 0 {
-			h.write(fromProject(Entry{Kind: tree.File, SHA256: parent.SHA256}), map[int64]bool{0: true}, h.tick(), end())
+			h.write(fromProject(Entry{Kind: tree.File, SHA256: parent.SHA256}), map[string]bool{"0": true}, h.tick(), end())
 		} else {
 			h.write(fromProject(Entry{Kind: tree.File, SHA256: "1"}), nil, submitted, end())
 		}
 		for range 8 {
-			old, seen, ended := project, map[int64]bool{}, end()
+			old, seen, ended := project, map[string]bool{}, end()
 			if n := h.IntN(4); n > 0 {
 				old, seen = h.join(t, h.Perm(len(h.saved))[:min(n, len(h.saved))])
 			}
-			for range 1 + h.IntN(2) { // the job writes the file on one or two nodes
-				h.write(old, seen, submitted, ended)
-			}
+			h.write(old, seen, submitted, ended)
 		}
 	}
 }
 
-func TestDirectoryBeatsLaterFile(t *testing.T) {
+func TestWhichWritesContestAPath(t *testing.T) {
+	given := []string{"given"}
+	file := func(writer, content string, replaces ...string) Entry {
+		return Entry{Kind: tree.File, Writer: writer, SHA256: content, Replaces: replaces}
+	}
+	for name, c := range map[string]struct {
+		path   string
+		writes []Entry
+		want   string // the versions, by path
+	}{
+		"different contents": {"f", []Entry{file("1", "a"), file("2", "b")}, "f=x job-1.files/f=a job-2.files/f=b"},
+		"identical contents": {"f", []Entry{file("1", "a"), file("2", "a")}, "f=a"},
+		"a cache":            {".cache/f", []Entry{file("1", "a"), file("2", "b")}, ".cache/f=b"},
+		"a directory":        {"f", []Entry{{Kind: tree.Dir, Writer: "1"}, file("2", "b")}, "f=d job-2.files/f=b"},
+		"a deletion":         {"f", []Entry{{Kind: Gone, Writer: "1", Replaces: given}, file("2", "b", given...)}, "f=x job-2.files/f=b"},
+		"a new file":         {"f", []Entry{{Kind: Gone, Writer: "1", Replaces: given}, file("2", "b")}, "f=b"},
+		"a node's deletion":  {"f", []Entry{{Kind: Gone, Writer: "1", Replaces: given}, file("1 on node 1", "b", given...)}, "f=b"},
+		"the nodes of a job": {"f", []Entry{file("1", "a"), file("1 on node 1", "b")}, "f=x job-1.files/f=a job-1.files/member-1/f=b"},
+	} {
+		var m Merge
+		for _, e := range c.writes {
+			e.Path = c.path
+			m.addState(&State{Entries: []Entry{e}})
+		}
+		var got []string
+		s := m.Result()
+		for _, e := range s.Entries {
+			got = append(got, e.Path+"="+e.Version())
+		}
+		if strings.Join(got, " ") != c.want || (len(m.Notes) > 0) != (len(got) > 1) {
+			t.Errorf("%s: got %q with %q; want %q", name, got, m.Notes, c.want)
+		}
+	}
+}
+
+// The history of a path is too short to list each member.
+func TestAJobThatCombinesALargeArraySettlesItsContest(t *testing.T) {
+	members := func(m *Merge) {
+		for i := range 3 * maxReplaced {
+			m.addState(&State{Entries: []Entry{{Kind: tree.File, Path: "f", Writer: "7_" + strconv.Itoa(i), array: "sweep", SHA256: strconv.Itoa(i)}}})
+		}
+	}
+	var first, second Merge
+	members(&first)
+	start := first.Result()
+	combined := start.Continue([]Entry{{Kind: tree.File, Path: "f", SHA256: "all"}}, nil, nil)
+	combined.index()["f"].sign("8", time.Unix(1, 0), 0)
+	members(&second)
+	second.addState(&combined)
+	if s := second.Result(); s.index()["f"].SHA256 != "all" {
+		t.Errorf("got %+v", s.index()["f"])
+	}
+}
+
+// Every node restores the checkpoint, and one of them goes on writing the file.
+func TestRestoredFilesDoNotContestTheirChange(t *testing.T) {
 	var m Merge
-	m.addState(&State{Entries: []Entry{{Kind: tree.Dir, Path: "f", Writer: "1"}, {Kind: tree.File, Path: "f", Writer: "2", At: time.Unix(1, 0)}}})
-	if s, losers := m.Result(); s.Entries[0].Kind != tree.Dir || len(losers) != 1 || len(s.Conflicts) != 1 {
-		t.Errorf("got %+v and %+v", s, losers)
+	for writer, content := range map[string]string{"1": "later", "1 on node 1": "saved"} {
+		restored := Index{"f": {Kind: tree.File, Path: "f", SHA256: "saved", Writer: "1", At: time.Unix(1, 0)}}
+		s := new(State).Continue([]Entry{{Kind: tree.File, Path: "f", SHA256: content}}, nil, restored)
+		if e := &s.Entries[0]; e.Writer == "" {
+			e.sign(writer, time.Unix(2, 0), 0)
+		}
+		m.addState(&s)
+	}
+	if s := m.Result(); len(s.Entries) != 1 || s.Entries[0].SHA256 != "later" {
+		t.Errorf("got %+v", s)
 	}
 }
 

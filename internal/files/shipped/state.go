@@ -1,11 +1,9 @@
-// Package shipped merges the per-node copies in which batch and --here jobs run into one persistent directory.
+// Package shipped merges the copies in which batch and --here jobs run into one persistent directory.
 //
 // That directory is the job's project tree plus the changes listed in a [State]. When a node's processes have stopped,
-// its changed files are saved as artifacts, along with the state. The state records what artifacts cannot:
-// directories, symlinks, deletions, times, and the versions that each file replaced. A checkpoint holds the same
-// files. The next attempt, or a dependent job, receives them as inputs. A --here job saves a tree instead; see [ReadTree].
+// it saves its state as a tree; see [ReadTree]. The next attempt, or a dependent job, starts with those changes applied.
 //
-// The control plane and entropy fetch combine states by the same rule; see [Merge].
+// The control plane and entropy fetch combine states by the same rule; see [Writes.Resolve].
 package shipped
 
 import (
@@ -21,6 +19,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
@@ -30,7 +29,7 @@ const Gone = 'x'
 // State lists how a directory differs from the project.
 type State struct {
 	Entries []Entry `json:"entries"` // sorted by path
-	// Conflicts describes writes lost to concurrent writes, and files that may be missing. Dependent jobs inherit it.
+	// Conflicts describes writes that a job did not get, and files that may be missing. Dependent jobs inherit it.
 	Conflicts []string `json:"conflicts,omitempty"`
 	// Copies lists the absolute paths of earlier copies of the directory, which its files may still mention.
 	Copies []string `json:"copies,omitempty"`
@@ -41,11 +40,8 @@ type Entry struct {
 	Kind     byte   `json:"kind"`
 	Path     string `json:"path"`
 	SHA256   string `json:"sha256,omitempty"`
-	Target   string `json:"target,omitempty"`   // the target of a symlink
+	Target   string `json:"target,omitempty"`   // the target of a symlink; see also [Entry.Contested]
 	Modified int64  `json:"modified,omitempty"` // Unix nanoseconds
-
-	Changed int64 `json:"changed,omitempty"` // when it was written, in Unix nanoseconds; a job can set Modified, but not this
-	Same    bool  `json:"same,omitempty"`    // the write left the content as it was
 
 	// Follows holds the [Entry.Mark] of each write that this one is based on, oldest first.
 	Follows []string `json:"follows,omitempty"`
@@ -59,10 +55,11 @@ type Entry struct {
 	// The writing attempt saves both as zero; [Merge] fills them in.
 	Writer string    `json:"writer,omitempty"`
 	At     time.Time `json:"at,omitzero"`
-	Failed bool      `json:"failed,omitempty"` // the writer did not succeed; set only by [ReadTree]
+	Failed bool      `json:"failed,omitempty"` // the writer did not succeed
+	Batch  bool      `json:"batch,omitempty"`  // the writer is a batch job
 
 	Source *Source `json:"-"` // set for files in a [Merge]
-	member bool    // it is one of Merge.Members
+	array  string  // stands in Follows for the writes of all members of the writer's array, if they are too many to list
 }
 
 // Source is the artifact, or the part of a tree, that has a file's content.
@@ -88,41 +85,26 @@ type Start struct {
 	// InCopy and InPlace record whether the job's predecessors ran in a copy or in the submitter's directory.
 	InCopy  bool `json:"in_copy,omitempty"`
 	InPlace bool `json:"in_place,omitempty"`
-	// Tree is the manifest, followed by the times, of a --here job's project with the entries applied. It is nil without entries.
+	// Tree is the manifest, followed by the times, of the job's project with the entries applied. It is nil without entries.
 	Tree []byte `json:"tree,omitempty"`
 	// Problem explains why the job cannot get its files on any worker.
 	Problem string `json:"problem,omitempty"`
 }
 
-const (
-	stateDir    = ".slurm-state/" // duplicated in package jobs, which cannot import this package
-	maxReplaced = 64
-)
+const maxReplaced = 64
 
-// StateName returns the name of the artifact that holds an assignment's [State]. The name is unique to the assignment,
-// because earlier releases pass the artifact to dependent jobs like any other file.
-func StateName(id entropy.AssignmentID) string { return stateDir + string(id) }
+// InCheckpoint is the subdirectory of a batch job's checkpoint that holds its changed files and their [State].
+const InCheckpoint = ".slurm-directory"
 
-// IsState reports whether a batch job's artifact is a [State], also that of a node other than the first.
-func IsState(name string) bool { return strings.HasSuffix("/"+path.Dir(name)+"/", "/"+stateDir) }
-
-// Saved reports whether a completion's artifacts include a saved directory [State].
-func Saved(c *jobs.Completion) bool {
-	return len(c.Artifacts) > 0 && c.Artifacts[len(c.Artifacts)-1].Name == StateName(c.AssignmentID)
+// IsCache reports whether a file is in a directory such as __pycache__ or .cache.
+func IsCache(name string) bool {
+	return slices.ContainsFunc(strings.Split(path.Dir(name), "/"), func(dir string) bool {
+		return dir == "__pycache__" || strings.HasPrefix(dir, ".") && strings.HasSuffix(dir, "cache")
+	})
 }
 
-// AsideDir returns the directory for a job's files that cannot be kept at their own paths, as after a conflict.
-func AsideDir(job string) string { return "slurm-" + job + ".files" }
-
-// IsCopy reports whether e is an extra copy of a file: one of Merge.Members, or in an [AsideDir].
-func (e *Entry) IsCopy() bool {
-	dir, _, _ := strings.Cut(e.Path, "/")
-	aside, _ := path.Match(AsideDir("*"), dir) // the pattern is valid
-	return e.Kind == tree.File && (e.member || aside)
-}
-
-// readState decodes and validates a state, which a job may have tampered with. It returns CodeInvalid if it is damaged.
-func readState(r io.Reader) (s State, err error) {
+// ReadState decodes and validates a state, which a job may have tampered with. It returns CodeInvalid if it is damaged.
+func ReadState(r io.Reader) (s State, err error) {
 	text, err := io.ReadAll(io.LimitReader(r, tree.MaxManifest))
 	if err != nil {
 		return s, err
@@ -187,25 +169,21 @@ const DeclinedVariable = "SLURM_DECLINED_FILES"
 // MaxDeclined limits the number of writes that a job can decline, so that their list fits into its spec.
 const MaxDeclined = 300
 
-// Declined returns a function that reports whether a job declines a write. The marks of a --here job omit the writer's node.
+// Declined returns a function that reports whether a job declines a write. A mark may omit the writer's node.
 func Declined(spec *entropy.JobSpec) func(*Entry) bool {
-	var marks []string
+	marks := strings.Fields(dirid.Placement(spec).Declined)
 	if spec.Batch != nil {
 		marks = strings.Fields(spec.Batch.Variables[DeclinedVariable])
-	} else if spec.Here != nil {
-		marks = strings.Fields(spec.Here.Declined)
 	}
 	return func(e *Entry) bool {
-		write := *e
-		if spec.Here != nil {
-			write.Writer = e.Job()
-		}
-		return len(marks) > 0 && slices.Contains(marks, write.Mark())
+		anyNode := *e
+		anyNode.Writer = e.Job()
+		return len(marks) > 0 && (slices.Contains(marks, anyNode.Mark()) || slices.Contains(marks, e.Mark()))
 	}
 }
 
 // TimeVariable names a variable of a batch job that was submitted by another job. It holds the time at which the
-// submitting job uploaded the directory, in Unix nanoseconds, on the same clock as that job's Entry.Changed.
+// submitting job uploaded the directory, in Unix nanoseconds, on the same clock as that job's Entry.Modified.
 const TimeVariable = "SLURM_SHIPPED_AT"
 
 // Mark returns a unique identifier for the write. It includes a time, to distinguish attempts and the jobs of
@@ -229,7 +207,9 @@ func (e *Entry) replace(olds ...*Entry) {
 		if old != e {
 			replaces = append(replaces, old.Version())
 		}
-		if mark := old.Mark(); old.Writer != "" && mark != self {
+		if len(olds) > maxReplaced/2 && old.array != "" {
+			follows = append(follows, old.array)
+		} else if mark := old.Mark(); old.Writer != "" && mark != self {
 			follows = append(follows, mark)
 		}
 	}
@@ -251,18 +231,15 @@ func shorten(history []string) (short []string) {
 	return short
 }
 
-// inherit compares e with the entry that the path had when the job started, and reports whether e is a new write. If it
-// is, the old entry joins e's history. Otherwise e becomes a copy of the old entry. Pass true for `touched` if the job
-// wrote the file, which counts as a new write even if the content is unchanged.
-func (e *Entry) inherit(old *Entry, touched bool) (written bool) {
-	if e.Same = e.Version() == old.Version(); e.Same && !touched {
-		source := e.Source
+// inherit adds the entry that the path had when the job started to e's history. If the job has left that entry as it was,
+// e becomes a copy of it.
+func (e *Entry) inherit(old *Entry, touched bool) {
+	if source := e.Source; !touched && e.Version() == old.Version() {
 		*e = *old
 		e.Source = source
-		return false
+		return
 	}
 	e.replace(old)
-	return true
 }
 
 // fromProject marks an entry as coming from the uploaded project rather than from a job. The result is the starting
@@ -272,7 +249,26 @@ func fromProject(e Entry) *Entry {
 	return &e
 }
 
-// sign fills in the writer and the times, which the worker does not know when it saves an entry.
+// sign fills in what the worker does not know when it saves a state: the writer, the times, and how the job ended.
+func (s *State) sign(j *entropy.Job, t *entropy.Attempt, rank int) error {
+	name, uploaded := Name(j), shippedAt(j)
+	for i := range s.Entries {
+		e := &s.Entries[i]
+		if strings.ContainsAny(e.Writer, "/\\\n") { // it becomes part of a path
+			return errDamaged()
+		} else if e.Writer == "" {
+			e.sign(writerName(j, rank), *t.EndedAt, uploaded)
+		}
+		if e.Job() == name {
+			e.Batch, e.Failed = j.Spec.Batch != nil, j.State.Terminal() && j.State != entropy.Succeeded
+			if m := j.Spec.Array; m != nil {
+				e.array = string(m.Of)
+			}
+		}
+	}
+	return nil
+}
+
 func (e *Entry) sign(writer string, ended time.Time, shipped int64) {
 	e.Writer, e.At = writer, ended
 	for version, at := range e.Shipped {

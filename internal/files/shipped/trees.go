@@ -15,18 +15,25 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
-// A job that is not a batch job saves its state as a tree instead of as artifacts. The tree's last blob is the [State],
-// without the hashes that the manifest has. The tree of a --here job also lists the changes that the job inherited, in
-// their original blobs, so it stays complete when earlier jobs are pruned.
+// A job saves its state as a tree. The tree's last blob is the [State], without the hashes that the manifest has. The tree
+// also lists the changes that the job inherited, in their original blobs, so it stays complete when earlier jobs are pruned.
 
-// Continue returns the state after a run that started with s. The index has the entries that the writes replaced.
-func (s *State) Continue(writes []Entry, given Index) State {
-	next, started := State{Conflicts: s.Conflicts}, s.index()
+// Continue returns the state after a run that started with s. The index given has the entries that the writes replaced.
+// The index restored has the writes that came from a checkpoint, which keep their writer unless the run has changed them.
+func (s *State) Continue(writes []Entry, given, restored Index) State {
+	next, started := State{Conflicts: s.Conflicts, Copies: shorten(s.Copies)}, s.index()
 	for _, e := range writes {
-		if old := started[e.Path]; old != nil {
+		old := started[e.Path]
+		if old == nil && given[e.Path] != nil {
+			old = fromProject(*given[e.Path])
+		}
+		if between := restored[e.Path]; between != nil {
+			if old != nil {
+				between.replace(old)
+			}
+			e.inherit(between, false)
+		} else if old != nil {
 			e.inherit(old, true)
-		} else if old := given[e.Path]; old != nil {
-			e.inherit(fromProject(*old), true)
 		}
 		started[e.Path] = &e
 	}
@@ -121,9 +128,9 @@ func (s *State) EncodeTree() (manifest, state []byte, _ error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	short := State{Entries: slices.Clone(s.Entries), Conflicts: s.Conflicts}
+	short := State{Entries: slices.Clone(s.Entries), Conflicts: s.Conflicts, Copies: s.Copies}
 	for i := range short.Entries {
-		short.Entries[i].SHA256, short.Entries[i].Changed = "", 0
+		short.Entries[i].SHA256 = ""
 	}
 	if state, err = json.Marshal(short); len(state) > tree.MaxManifest || !fewValues(state) {
 		err = fmt.Errorf("the list of %d changes is too long", len(s.Entries))
@@ -138,7 +145,7 @@ func (s *State) Locate(m *tree.Manifest) error {
 	for i := range m.Entries {
 		if e := entries[m.Entries[i].Path]; e != nil && e.Kind == m.Entries[i].Kind {
 			found := FromTree(&m.Entries[i], m.Blobs)
-			e.SHA256, e.Target, e.Source, e.Changed = found.SHA256, found.Target, found.Source, e.Modified
+			e.SHA256, e.Target, e.Source = found.SHA256, found.Target, found.Source
 		}
 	}
 	for _, e := range s.Entries {
@@ -149,52 +156,51 @@ func (s *State) Locate(m *tree.Manifest) error {
 	return nil
 }
 
-// ReadTree reads the state that one node of an attempt delivered. The function read passes a blob's content to its callback.
-func ReadTree(j *entropy.Job, t *entropy.Attempt, d *jobs.FileDelivery, read func(sum string, use func(io.Reader) error) error) (s State, _ error) {
-	var m *tree.Manifest
-	if err := read(d.Changes.SHA256, func(r io.Reader) (err error) { m, err = tree.Read(r, d.Changes.SHA256); return err }); err != nil {
-		return s, err
+// Reader returns the content of a job's stored file, which is one of its artifacts or a blob of its changes.
+type Reader func(*Source) (io.ReadCloser, error)
+
+// Manifest returns a manifest among a job's changes, or that of its project.
+func (open Reader) Manifest(job entropy.JobID, sum string) (*tree.Manifest, error) {
+	r, err := open(blobSource(job, sum))
+	if err != nil {
+		return nil, err
 	}
-	if len(m.Blobs) == 0 || t.EndedAt == nil {
-		return s, errDamaged()
-	}
-	err := read(m.Blobs[len(m.Blobs)-1].SHA256, func(r io.Reader) (err error) { s, err = readState(r); return err })
-	if err = cmp.Or(err, s.Locate(m)); err != nil {
+	defer r.Close()
+	return tree.Read(r, sum)
+}
+
+func (open Reader) state(file *Source) (State, error) {
+	r, err := open(file)
+	if err != nil {
 		return State{}, err
 	}
-	name, writer := Name(j), writerName(j, t.Member(d.AssignmentID))
+	defer r.Close()
+	return ReadState(r)
+}
+
+func blobSource(job entropy.JobID, sum string) *Source {
+	return &Source{Artifact: entropy.Artifact{Name: sum, SHA256: sum}, Job: job, inTree: true}
+}
+
+// ReadTree reads the state that one node of an attempt delivered.
+func ReadTree(j *entropy.Job, t *entropy.Attempt, d *jobs.FileDelivery, open Reader) (State, error) {
+	m, err := open.Manifest(j.ID, d.Changes.SHA256)
+	if err != nil {
+		return State{}, err
+	}
+	if len(m.Blobs) == 0 || t.EndedAt == nil {
+		return State{}, errDamaged()
+	}
+	s, err := open.state(blobSource(j.ID, m.Blobs[len(m.Blobs)-1].SHA256))
+	if err = cmp.Or(err, s.Locate(m), s.sign(j, t, t.Member(d.AssignmentID))); err != nil {
+		return State{}, err
+	}
 	for i := range s.Entries {
-		e := &s.Entries[i]
-		if strings.ContainsAny(e.Writer, "/\\\n") { // it becomes part of a path
-			return State{}, errDamaged()
-		} else if e.Writer == "" {
-			e.sign(writer, *t.EndedAt, shippedAt(j))
-		}
-		if e.Job() == name {
-			e.Failed = j.State.Terminal() && j.State != entropy.Succeeded
-		}
-		if e.Source != nil {
-			e.Source.Job = j.ID
+		if from := s.Entries[i].Source; from != nil {
+			from.Job = j.ID
 		}
 	}
 	return s, nil
-}
-
-// addTrees merges the trees that the nodes of a --here job delivered.
-func (m *Merge) addTrees(j *entropy.Job, t *entropy.Attempt) error {
-	for rank := range max(1, len(t.Members)) {
-		d := deliveryOf(t, rank)
-		if d.Changes == nil || m.ReadTree == nil {
-			m.notef("the files of job %s are not available", writerName(j, rank))
-			continue
-		}
-		s, err := m.ReadTree(j, t, &d)
-		if err != nil {
-			return err
-		}
-		m.addState(&s)
-	}
-	return nil
 }
 
 // deliveryOf returns the delivery of one node of an attempt, or the zero value. Recovered files do not count.

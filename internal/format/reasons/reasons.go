@@ -52,6 +52,7 @@ func Checkpoint(seq uint64, attempt int) Reason {
 // The notes of an attempt or an explanation. Those of a multi-node job may begin with "member N: ".
 var (
 	Warning          = prefix("warning: ")
+	Conflict         = prefix("conflict: ")
 	LateSuccess      = whole("its worker reported a success after the job had ended; check the attempt's output and files before you run the job again")
 	OutputWaits      = prefix("its latest output")
 	OutputLost       = anywhere("output was lost") // the worker could not write it; also in an attempt's message

@@ -3,6 +3,7 @@ package slurm
 import (
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
 )
@@ -36,4 +37,10 @@ func KeepOld(name string) (note string, err error) {
 		return "", fmt.Errorf("the job's output would overwrite that of an earlier job of the same number: %w", err)
 	}
 	return fmt.Sprintf("%s was from an earlier job of the same number, and is now %s", filepath.Base(name), filepath.Base(kept)), nil
+}
+
+// MayName reports whether a file name pattern gives some job the file with this name.
+func MayName(pattern, name string) bool {
+	ok, _ := path.Match(path.Clean(replacement().ReplaceAllString(pattern, "*")), name) // a malformed pattern matches nothing
+	return ok
 }

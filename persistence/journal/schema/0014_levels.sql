@@ -5,6 +5,14 @@ WHERE iif(instr(demand, '"actors":"yes"') AND json_valid(demand), (
   SELECT iif(json_valid(spec), spec ->> 'actor', 1) FROM (
     SELECT iif(s.spec >= '@' AND s.spec < 'A', expand(s.spec), s.spec) AS spec FROM job_spec s WHERE s.ordinal = job.ordinal)), 0);
 
+-- A batch job with a project needs level 2; see JobSpec.level. The labels stay sorted, and keep their escapes.
+UPDATE job SET demand = json_set(demand, '$.require', (
+  SELECT json_group_object(key, labels -> fullkey ORDER BY key)
+  FROM (SELECT json_set(demand -> 'require', '$."entropy.level"', '2') AS labels), json_each(labels)))
+WHERE iif(instr(demand, '"entropy.batch":"yes"') AND json_valid(demand), (
+  SELECT iif(json_valid(spec), spec -> 'batch' IS NOT NULL AND spec -> 'project' IS NOT NULL, 0) FROM (
+    SELECT iif(s.spec >= '@' AND s.spec < 'A', expand(s.spec), s.spec) AS spec FROM job_spec s WHERE s.ordinal = job.ordinal)), 0);
+
 WITH changed AS (
   SELECT ordinal, demand AS old, json_remove(demand, '$.require.actors', '$.require.console', '$.require.nodes', '$.require.secrets',
     '$.require.signals', '$.require.trees', '$.require."entropy.batch"', '$.require."entropy.here"', '$.require."entropy.pools"',

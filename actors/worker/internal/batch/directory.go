@@ -14,22 +14,14 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
-	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // Source describes where the files come from when a batch job runs in a copy of the submitter's directory.
 func Source(a *jobs.Assignment) jobdir.Source {
 	b := a.Spec.Batch
-	s := jobdir.Source{Dir: b.Dir, Host: b.Variables["SLURM_SUBMIT_HOST"], Script: a.Spec.Command[0], Aside: shipped.AsideDir(numberOr(a.Number, a.JobID))}
+	s := jobdir.Source{Dir: b.Dir, Host: b.Variables["SLURM_SUBMIT_HOST"], Script: a.Spec.Command[0], Aside: "slurm-" + numberOr(a.Number, a.JobID) + ".files"}
 	if origin := b.Variables[shipped.OriginVariable]; origin != "" {
 		s.OldPaths = strings.Split(origin, "\n")
-	}
-	s.Staged.Contains = func(name string) bool { return slurm.ResultDepth(name) > 0 }
-	for _, d := range shipped.Dependencies(&a.Spec) {
-		s.Staged.Dirs = append(s.Staged.Dirs, d.Into)
-	}
-	if len(s.Staged.Dirs) > 0 {
-		s.Staged.Root = slurm.ResultRoot(s.Staged.Dirs[0])
 	}
 	return s
 }

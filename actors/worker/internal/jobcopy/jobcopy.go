@@ -13,7 +13,7 @@ import (
 
 // Running describes a directory copy whose job has started.
 type Running struct {
-	shipped.Copy
+	Names  []string  // the absolute paths at which the job sees it
 	Placed time.Time // when the copy was populated; files changed later were written by the job
 }
 

@@ -1,11 +1,9 @@
 package jobdir
 
 import (
-	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -13,7 +11,6 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/filetest"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
-	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
@@ -45,58 +42,24 @@ func write(t *testing.T, name, text string) {
 	must(t, os.WriteFile(name, []byte(text), 0o600))
 }
 
-// runIn restores a copy, lets a job succeed in it, and returns the job's result and the saved state.
-func runIn(t *testing.T, conf Config, job func(dir string)) (jobs.Completion, shipped.State) {
+// runIn restores a copy, lets a job succeed in it, and returns the job's result.
+func runIn(t *testing.T, conf Config, job func(dir string)) jobs.Completion {
 	t.Helper()
-	x := spool.Exit{Completion: jobs.Completion{Outcome: jobs.OutcomeSucceeded}}
-	d, err := Restore(conf, &x.Completion)
+	c := jobs.Completion{Outcome: jobs.OutcomeSucceeded}
+	d, err := Restore(conf, &c)
 	must(t, err)
 	job(conf.Workspace.Scratch())
-	d.PreventLosses(&x.Completion)
-	wanted := workspace.Wanted{Workdir: conf.Workspace.Scratch(), Artifacts: conf.Workspace.Artifacts(), Written: true}
-	must(t, workspace.Gather(t.Context(), &x, &conf.Assignment.Spec, wanted))
-	d.Save(t.Context(), &x)
-	if len(x.Files) == 0 {
-		t.Fatalf("nothing was saved: %+v", x.Completion)
-	}
-	last := x.Files[len(x.Files)-1]
-	text, err := os.ReadFile(filepath.Join(last.Root, last.Name))
-	must(t, err)
-	var state shipped.State
-	must(t, json.Unmarshal(text, &state))
-	return x.Completion, state
-}
-
-func TestNextAttemptGetsTheSavedFiles(t *testing.T) {
-	c, state := runIn(t, newConfig(t), func(dir string) {
-		write(t, dir+"/results/model", "weights")
-		must(t, os.Symlink(dir+"/results/model", dir+"/latest"))
-	})
-	if c.Outcome != jobs.OutcomeSucceeded {
-		t.Fatalf("the first attempt: %+v", c)
-	}
-	next := newConfig(t)
-	next.Staged = Staged{Root: "staged", Dirs: []string{"staged"}}
-	write(t, next.Workspace.Scratch()+"/staged/results/model", "staged weights")
-	must(t, jobcopy.Start.Write(next.Workspace.Path(), &shipped.Start{State: state}))
-	runIn(t, next, func(dir string) {
-		if text, err := os.ReadFile(dir + "/latest"); string(text) != "staged weights" {
-			t.Errorf("the link leads to %q, %v; want the file in the new copy", text, err)
-		}
-		if _, err := os.Stat(dir + "/staged"); !os.IsNotExist(err) {
-			t.Errorf("the staging directory remains: %v", err)
-		}
-	})
+	d.PreventLosses(&c)
+	return c
 }
 
 func TestFileOutsideTheCopyIsSavedAndFailsTheJob(t *testing.T) {
-	c, state := runIn(t, newConfig(t), func(dir string) { write(t, dir+"/../model", "weights") })
+	conf := newConfig(t)
+	c := runIn(t, conf, func(dir string) { write(t, dir+"/../model", "weights") })
 	if c.Outcome != jobs.OutcomeFailed || !strings.Contains(c.Message, "../model") {
 		t.Errorf("the result is %s: %q; want a failure that names the file", c.Outcome, c.Message)
 	}
-	if !slices.ContainsFunc(state.Entries, func(e shipped.Entry) bool { return e.Path == "aside/outside/model" }) {
-		t.Errorf("the file was not saved: %+v", state.Entries)
-	}
+	filetest.Want(t, conf.Workspace.Scratch(), filetest.Tree{"aside/outside/model": "weights"})
 }
 
 func TestUnavailableFilesAreAPermanentError(t *testing.T) {
@@ -110,7 +73,7 @@ func TestUnavailableFilesAreAPermanentError(t *testing.T) {
 func TestFileThatCannotBeRescuedIsReportedAndReplacesNothing(t *testing.T) {
 	conf := newConfig(t)
 	work := conf.Workspace.Path()
-	c, _ := runIn(t, conf, func(string) {
+	c := runIn(t, conf, func(string) {
 		filetest.Write(t, work, filetest.Tree{"logs/1": "outside", "model": "weights", "scratch/aside/outside/logs/1": "inside"})
 	})
 	if c.Outcome != jobs.OutcomeFailed || !strings.Contains(c.Message, "../logs") || !strings.Contains(c.Message, "not kept: ") {

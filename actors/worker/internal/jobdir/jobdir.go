@@ -1,8 +1,8 @@
 // Package jobdir manages the directory of a job that works on its submitter's files. Such a job runs in one of two ways:
 //
 //   - In the submitter's directory itself. [Lock] and [Tether] keep two attempts from running there at once.
-//   - In a private copy. [Restore] adds the files that earlier attempts or jobs saved, and [Copy.Save] records the
-//     changes. Package shipped explains how copies are merged.
+//   - In a private copy. [Restore] completes the copy of a batch job, and [Copy.PreventLosses] looks for files that the
+//     job wrote outside it. Package shipped explains how copies are merged.
 //
 // The caller decides which jobs run in which way. Nothing here depends on how the job was submitted.
 package jobdir

@@ -32,10 +32,12 @@ func (d *Copy) PreventLosses(c *jobs.Completion) {
 		d.reportFarStrays(c)
 	}
 	d.reportOldPaths(c)
-	var lost []string
-	_ = d.As.Do(func() (err error) { lost, err = d.files.MakeReadable(); return err }) // on error, collecting the files fails too
-	if len(lost) > 0 {
-		failIfContinuing(c, human.Some(lost, 3)+" cannot be saved; a file must be readable, and its name one line of UTF-8")
+}
+
+// FailIfIncomplete fails a job whose changes could not all be listed, for the given reason.
+func (d *Copy) FailIfIncomplete(c *jobs.Completion, problem string) {
+	if d != nil && problem != "" {
+		failIfContinuing(c, "its directory cannot be saved: "+problem)
 	}
 }
 
@@ -158,5 +160,5 @@ func (d *Copy) reportFarStrays(c *jobs.Completion) {
 // jobs that continue from that directory show it too.
 func (d *Copy) warnOfLoss(c *jobs.Completion, text string) {
 	c.Notes = append(c.Notes, cut("warning: "+text))
-	d.files.Start.Conflicts = append(d.files.Start.Conflicts, cut(text))
+	d.scan.Conflicts = append(d.scan.Conflicts, cut(text))
 }

@@ -24,11 +24,9 @@ const maxSearched = 10_000
 // each exists on this host. A job that has stored such an absolute path may recreate the directory and write results
 // there, where they would not be saved. reportOldPaths checks for that after the run.
 func (d *Copy) watchOldPaths() {
-	start := &d.files.Start
-	start.Copies = append(start.Copies, d.OldPaths...)
 	d.absent = map[string]bool{}
 	_ = d.As.Do(func() error { // if this fails, so does the job's start
-		for _, dir := range append(slices.Clip(start.Copies), d.Dir.Path) {
+		for _, dir := range slices.Concat(d.start.Copies, d.OldPaths, []string{d.Dir.Path}) {
 			_, err := os.Lstat(dir)
 			d.absent[dir] = os.IsNotExist(err)
 		}
@@ -64,7 +62,7 @@ func (d *Copy) lostFile(dir string) (file string) {
 	searched := 0
 	_ = jobfs.WalkDir(dir, func(name string, e fs.DirEntry, err error) error { // the function returns no error
 		if err == nil && e.Type().IsRegular() && !shipped.IsCache(strings.TrimPrefix(name, dir)) {
-			if info, err := e.Info(); err == nil && system.FileOf(info).Changed.After(d.files.Ready) {
+			if info, err := e.Info(); err == nil && system.FileOf(info).Changed.After(d.ready) {
 				file = name
 			}
 		}

@@ -18,8 +18,7 @@ import (
 func TestTheScriptLeavesTheCopyUnlessTheProjectHasIt(t *testing.T) {
 	layer := func(name string) workspace.Layer {
 		l := workspace.Layer(t.TempDir())
-		m := tree.Manifest{Entries: []tree.Entry{{Path: name, Kind: tree.File, Mode: 0o644, SHA256: tree.Sum(nil), Blob: -1}}}
-		must(t, os.WriteFile(l.ManifestFile(), m.Encode(), 0o600))
+		write(t, l.Files()+"/"+name, "")
 		return l
 	}
 	for inProject, want := range map[string]filetest.Tree{"job.sh": {"job.sh": "", "data": ""}, "data": {"data": ""}} {
@@ -33,41 +32,41 @@ func TestTheScriptLeavesTheCopyUnlessTheProjectHasIt(t *testing.T) {
 }
 
 func TestTheNewerOfCheckpointAndSavedFilesIsRestored(t *testing.T) {
-	_, state := runIn(t, newConfig(t), func(dir string) { write(t, dir+"/model", "saved") })
 	savedAt := time.Unix(1000, 0)
-	for want, at := range map[string]time.Time{"saved": savedAt.Add(-time.Second), "checkpointed": savedAt.Add(time.Second)} {
+	for at, want := range map[time.Time]filetest.Tree{
+		savedAt.Add(-time.Second): {"model": "saved", "todo/a": ""},
+		savedAt.Add(time.Second):  {"model": "checkpointed"},
+	} {
 		conf, earlier := newConfig(t), t.TempDir()
 		work, snapshot := conf.Workspace.Path(), "checkpoint/restored/"+shipped.InCheckpoint+"/"
-		filetest.Write(t, work, filetest.Tree{"scratch/staged/model": "saved", "saving/origin": "2 of attempt 1", "checkpoint/restored/step": "2", snapshot: ""})
+		filetest.Write(t, work, filetest.Tree{"scratch/model": "saved", "scratch/todo/a": "", "saving/origin": "2 of attempt 1",
+			"checkpoint/restored/step": "2", snapshot: ""})
 		write(t, earlier+"/model", "checkpointed")
 		to, err := os.OpenRoot(work + "/" + snapshot)
 		must(t, err)
-		must(t, errors.Join((&shipped.Copy{Names: []string{earlier}}).Snapshot(to, nil, func(fs.FileInfo) error { return nil }), to.Close()))
-		conf.Staged = Staged{Root: "staged", Dirs: []string{"staged"}}
+		changed := []tree.Entry{{Kind: tree.File, Path: "model"}, {Kind: shipped.Gone, Path: "todo"}, {Kind: shipped.Gone, Path: "todo/a"}}
+		must(t, errors.Join(jobcopy.WriteSnapshot(earlier, changed, to, func(fs.FileInfo) error { return nil }), to.Close()))
 		conf.Assignment.Checkpoints = []jobs.Checkpoint{{Seq: 2, Attempt: 1, At: at}}
-		must(t, jobcopy.Start.Write(work, &shipped.Start{State: state, SavedAt: savedAt}))
+		must(t, jobcopy.Start.Write(work, &shipped.Start{SavedAt: savedAt}))
 		_, err = Restore(conf, new(jobs.Completion))
 		must(t, err)
-		filetest.Want(t, conf.Workspace.Scratch(), filetest.Tree{"model": want})
+		filetest.Want(t, conf.Workspace.Scratch(), want)
 		filetest.Want(t, work+"/checkpoint/restored", filetest.Tree{"step": "2"})
 	}
 }
 
 // Starting from the older files would discard the checkpoint's, so only a checkpoint without a directory allows that.
 func TestADamagedCheckpointIsNotReplacedByOlderFiles(t *testing.T) {
-	_, state := runIn(t, newConfig(t), func(dir string) { write(t, dir+"/model", "saved") })
 	for _, damaged := range []bool{false, true} {
 		conf, restored, scratch := newConfig(t), filetest.Tree{"step": "2"}, filetest.Tree{"model": "saved"}
 		if damaged {
 			restored[shipped.InCheckpoint+"/.slurm-checkpoint"], restored[shipped.InCheckpoint+"/model"] = "{", "checkpointed"
-			scratch = filetest.Tree{"staged/model": "saved"}
 		}
 		work := conf.Workspace.Path()
-		filetest.Write(t, work, filetest.Tree{"scratch/staged/model": "saved", "saving/origin": "2 of attempt 1"})
+		filetest.Write(t, work, filetest.Tree{"scratch/model": "saved", "saving/origin": "2 of attempt 1"})
 		filetest.Write(t, work+"/checkpoint/restored", restored)
-		conf.Staged = Staged{Root: "staged", Dirs: []string{"staged"}}
 		conf.Assignment.Checkpoints = []jobs.Checkpoint{{Seq: 2, Attempt: 1, At: time.Unix(2000, 0)}}
-		must(t, jobcopy.Start.Write(work, &shipped.Start{State: state, SavedAt: time.Unix(1000, 0)}))
+		must(t, jobcopy.Start.Write(work, &shipped.Start{SavedAt: time.Unix(1000, 0)}))
 		if _, err := Restore(conf, new(jobs.Completion)); (err != nil) != damaged {
 			t.Errorf("got %v; want an error: %t", err, damaged)
 		}

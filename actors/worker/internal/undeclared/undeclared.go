@@ -4,6 +4,7 @@ package undeclared
 import (
 	"encoding/json"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -29,14 +30,10 @@ func SaveList(d workspace.Dir, plan *workspace.Plan, inputs []entropy.Input, as 
 	}
 	start.Workspaces = filepath.Dir(dir) + "/"
 	dir = filepath.Join(dir, filepath.Base(d.Scratch()))
-	given, err := givenEntries(plan, inputs)
-	if err != nil {
+	if err := describeLayers(plan, inputs, start); err != nil {
 		return true, err
 	}
 	var list changes.List
-	if start.Entries = given; plan.Setup != nil && plan.Setup.Packages {
-		start.Built = plan.Setup.Environment.Source()
-	}
 	scan := func() error { list = changes.Scan(dir, start); return nil }
 	if plan.Project == "" {
 		scan = func() error { list = scanPlain(dir, *start); return nil }
@@ -55,7 +52,20 @@ func SaveList(d workspace.Dir, plan *workspace.Plan, inputs []entropy.Input, as 
 	return true, writeList(d, &list)
 }
 
-// Discard saves an empty list for a --here job, which then passes on only what it inherited.
+// Snapshot copies the changes of a running job into an empty directory; see [jobcopy.WriteSnapshot].
+func Snapshot(d workspace.Dir, running *jobcopy.Running, to *os.Root, admit func(fs.FileInfo) error) error {
+	plan, err := d.Plan()
+	if err != nil {
+		return err
+	}
+	start := changes.Start{Placed: running.Placed, Aliases: running.Names, Live: true}
+	if err := describeLayers(&plan, nil, &start); err != nil {
+		return err
+	}
+	return jobcopy.WriteSnapshot(d.Scratch(), changes.Scan(d.Scratch(), &start).Entries, to, admit)
+}
+
+// Discard saves an empty list for a batch or --here job, which then passes on only what it inherited.
 func Discard(d workspace.Dir) error { return writeList(d, &changes.List{Continued: true}) }
 
 func writeList(d workspace.Dir, list *changes.List) error {
@@ -108,9 +118,13 @@ func retain(d workspace.Dir, plan *workspace.Plan, dir string, entries []tree.En
 	return nil
 }
 
-// givenEntries returns what the worker put into the working directory. The project's files have modification times.
-func givenEntries(plan *workspace.Plan, inputs []entropy.Input) (map[string]*tree.Entry, error) {
+// describeLayers tells start what the layers and the setup put into the working directory. The project's files have
+// modification times.
+func describeLayers(plan *workspace.Plan, inputs []entropy.Input, start *changes.Start) error {
 	given := map[string]*tree.Entry{}
+	if start.Entries = given; plan.Setup != nil && plan.Setup.Packages {
+		start.Built = plan.Setup.Environment.Source()
+	}
 	if len(plan.Layers()) == 0 { // a few small inputs are copied without a layer
 		var m tree.Manifest
 		m.AddInputs(inputs)
@@ -121,7 +135,7 @@ func givenEntries(plan *workspace.Plan, inputs []entropy.Input) (map[string]*tre
 	for _, layer := range slices.Backward(plan.Layers()) {
 		m, err := layer.Manifest()
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for i := range m.Entries {
 			e := &m.Entries[i]
@@ -133,7 +147,7 @@ func givenEntries(plan *workspace.Plan, inputs []entropy.Input) (map[string]*tre
 			}
 		}
 	}
-	return given, nil
+	return nil
 }
 
 // LoadList reads the list that [SaveList] wrote.

@@ -62,7 +62,7 @@ func jobWithProject(ctx context.Context, client cli.Client, id entropy.JobID) (*
 	}
 	members, err := reruns.Members(ctx, client, id)
 	if err == nil {
-		members, err = reruns.FollowMembers(ctx, client, j, members)
+		err = reruns.CheckLatest(ctx, j, members)
 	}
 	if err != nil {
 		return nil, err

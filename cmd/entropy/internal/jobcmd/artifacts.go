@@ -12,18 +12,20 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 )
 
 const artifactsGetLong = `Download a job's artifacts, or only the named ones, and print their paths. Each file
 is verified against its SHA-256, keeps its permissions, and appears under its final
-name only when it is complete and correct.
+name only when it is complete and correct. As with entropy fetch, only files that you
+have not edited are replaced, and the job's version of another goes to job-NUMBER.files/.
 
 If the job did not succeed, the files come from its latest attempt that produced any;
 --attempt selects another. Each member of an array gets a directory named after its
-index, with the files of its latest run; a warning names the members whose results
-are missing. An interrupted download of a large file continues where it stopped.
+index, with the files of its latest run; those of a member that did not succeed go to
+job-NUMBER.files/, and the exit code is 7. An interrupted download of a large file continues where it stopped.
 
 With several jobs, each gets a directory named after its ID, and each NAME is
 looked up in all of them.` + cli.RefsHelp
@@ -61,30 +63,26 @@ type attemptFlags struct {
 
 // jobFiles lists one job's artifacts.
 type jobFiles struct {
-	job     entropy.JobID
+	job     *entropy.Job
 	ref     string // job reference for hints
 	folder  string // relative to the output directory; "" for a single job
 	attempt int    // the unsuccessful attempt that produced the files, or 0 for the job's final result
-	files   []entropy.Artifact
-	notes   []string // notes on the last attempt, such as omitted files
-	late    error    // why some files have not arrived
+	files   []shipped.Entry
+	aside   bool  // the job is a member that did not succeed
+	partial error // of its array; see changes.CheckSucceeded
+	late    error // why some files have not arrived
 	deleted bool
-	retried bool // the job is an array member that ran more than once
 }
 
 // artifactsOf returns the artifacts of the given attempt. Attempt 0 selects the job's result or, if the job did not
 // succeed, the newest attempt that has artifacts.
-func artifactsOf(j *entropy.Job, attempt int) (jobFiles, error) {
-	l := jobFiles{job: j.ID, ref: cli.JobRef(j), attempt: cmp.Or(attempt, changes.ArtifactAttempt(j)), deleted: j.FilesDeletedAt != nil}
+func artifactsOf(ctx context.Context, service cli.Client, j *entropy.Job, attempt int) (jobFiles, error) {
+	l := jobFiles{job: j, ref: cli.JobRef(j), attempt: cmp.Or(attempt, changes.ArtifactAttempt(j)), deleted: j.FilesDeletedAt != nil}
 	if t := j.LastAttempt(); t != nil && j.State == entropy.Succeeded && t.Number == attempt {
 		l.attempt = 0
 	}
-	if t := j.LastAttempt(); t != nil {
-		l.notes = t.Notes
-	}
-	q := entropy.ArtifactQuery{JobID: j.ID, Attempt: l.attempt}
 	var err error
-	l.files, err = q.Select(j)
+	l.files, err = changes.Artifacts(ctx, service, j, l.attempt)
 	return l, err
 }
 
@@ -94,7 +92,7 @@ func singleJobFiles(ctx context.Context, a *cli.App, service cli.Client, j *entr
 	if err != nil {
 		return jobFiles{}, err
 	}
-	l, err := artifactsOf(j, which.attempt)
+	l, err := artifactsOf(ctx, service, j, which.attempt)
 	l.late = checkArrived(ctx, service, j, which.attempt)
 	err = cmp.Or(j.CheckFiles(), err)
 	if err == nil && l.attempt != 0 && which.attempt == 0 {
@@ -118,7 +116,6 @@ func listFiles(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 		return nil, err
 	}
 	list := make([]jobFiles, len(members))
-	failed := 0
 	for i, m := range members {
 		if m.State != entropy.Succeeded && m.Attempt > 0 || attempt != 0 { // job listings omit the attempt history
 			if m, err = service.Job(ctx, m.ID); err != nil {
@@ -128,20 +125,15 @@ func listFiles(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 		if m, err = awaitArtifacts(ctx, a, service, m); err != nil {
 			return nil, err
 		}
-		if list[i], err = artifactsOf(m, attempt); err != nil {
+		if list[i], err = artifactsOf(ctx, service, m, attempt); err != nil {
 			return nil, err
 		}
-		list[i].folder, list[i].retried = strconv.Itoa(members[i].Spec.Array.Index), m.Spec.RetryOf != "" || m.Attempt > 1
+		list[i].folder = strconv.Itoa(m.Spec.Array.Index)
 		list[i].late = checkArrived(ctx, service, m, attempt)
-		if list[i].attempt != 0 {
-			failed++
-		}
-	}
-	if failed > 0 && attempt == 0 {
-		a.Notef("%d of %d members did not succeed; using the files of their latest attempts", failed, len(members))
+		list[i].aside = attempt == 0 && m.State != entropy.Succeeded
 	}
 	if attempt == 0 {
-		noteMissing(a, j, list, members)
+		list = append(list, jobFiles{job: j, ref: cli.JobRef(j), late: changes.CheckMembers(j), partial: changes.CheckSucceeded(j, members)})
 	}
 	if first := j.OriginalArray(); first != j.ID {
 		a.Notef("job %s retries part of an array; all results are those of job %s", cli.JobRef(j), cli.RefOf(ctx, service, first))
@@ -168,8 +160,9 @@ func listArtifacts(ctx context.Context, a *cli.App, arg string, which attemptFla
 			a.Notef("the files of job %s were deleted", l.ref)
 			continue
 		}
-		for _, f := range l.files {
-			f.Name = path.Join(l.folder, f.Name)
+		for _, e := range l.files {
+			f := e.Source.Artifact
+			f.Name = path.Join(l.folder, e.Path)
 			files = append(files, f)
 		}
 	}
@@ -210,21 +203,39 @@ func getArtifacts(ctx context.Context, a *cli.App, dir string, args []string, wh
 			all = append(all, l)
 		}
 	}
-	if len(names) == 0 {
-		defer noteLeftovers(a, dir, slices.Clone(all))
-	}
 	late := lateFiles(all)
 	if err := checkNames(all, names); err != nil {
 		return cmp.Or(late, err)
 	}
-	all = slices.DeleteFunc(all, func(l jobFiles) bool { return len(l.files) == 0 })
-	if len(all) == 0 {
+	owners, files := make([]*entropy.Job, len(all)), make([][]shipped.Entry, len(all))
+	for i, l := range all {
+		owners[i], files[i] = l.job, l.placed(names)
+	}
+	if !slices.ContainsFunc(all, func(l jobFiles) bool { return len(l.files) > 0 }) {
 		if late == nil {
 			a.Notef("job %s has no artifacts", cli.JobRef(jobs[0]))
 		}
-		return late
+		return fetchOutcome(late)
 	}
-	return cmp.Or(downloadArtifacts(ctx, a, service, dir, all, names), late)
+	o, clearBar := newObserver(a, cli.WatchPatience)
+	written, err := changes.Place(ctx, service, dir, owners, files, o)
+	clearBar()
+	return fetchOutcome(cmp.Or(printFiles(a, dir, written), err, late))
+}
+
+// placed returns the named files, or all, with their paths in the output directory.
+func (l *jobFiles) placed(names []string) (files []shipped.Entry) {
+	for _, e := range l.files {
+		switch {
+		case len(names) > 0 && !slices.Contains(names, e.Path):
+		case l.aside:
+			files = append(files, e.SetAside())
+		default:
+			e.Path, e.Replaces = path.Join(l.folder, e.Path), nil
+			files = append(files, e)
+		}
+	}
+	return files
 }
 
 // drawAttemptArtifacts lists the files of attempts that did not succeed.
@@ -281,7 +292,7 @@ func hasArtifact(ctx context.Context, service cli.Client, jobs []*entropy.Job, n
 func checkNames(all []jobFiles, names []string) error {
 	for _, name := range names {
 		has := func(l jobFiles) bool {
-			return slices.ContainsFunc(l.files, func(f entropy.Artifact) bool { return f.Name == name })
+			return slices.ContainsFunc(l.files, func(e shipped.Entry) bool { return e.Path == name })
 		}
 		if !slices.ContainsFunc(all, has) {
 			return entropy.Errorf(entropy.CodeNotFound, "%q is neither a job nor an artifact of the given jobs", name).

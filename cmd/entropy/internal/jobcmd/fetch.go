@@ -1,10 +1,14 @@
 package jobcmd
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/download"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -26,52 +31,119 @@ download. The last job of a chain has the files of all. Those of an array's memb
 program wrote them, and their other artifacts in a directory for each index.
 
 Only files that you have not edited are replaced. Otherwise the job's version goes to
-job-NUMBER.files/, or to slurm-NUMBER.files/ for a batch job. An earlier result that the job
-did not start from moves to its own job's directory of that kind. Nothing is deleted.
-Another user's job needs -O.` + cli.RefsHelp
+job-NUMBER.files/, or to slurm-NUMBER.files/ for a batch job. Files that the job was given and
+deleted move to such a directory too. Another user's job needs -O.
+
+If members of an array, or other parallel jobs, wrote different versions of a path, each version is
+set aside and fetch exits with 5. If members did not succeed, their files are set aside and it exits with 7.` + cli.RefsHelp
 
 // BatchDirectory returns the directory into which a batch job's files go by default.
 type BatchDirectory func(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) (string, error)
 
 // FetchCommand returns the "fetch" command.
 func FetchCommand(a *cli.App, batchDir BatchDirectory) *cobra.Command {
-	var dir string
+	f := &fetchRun{a: a, batchDir: batchDir}
 	c := &cobra.Command{Use: "fetch JOB…", Short: "Bring the files that a job wrote into your directory", Long: fetchLong,
-		Example: "  entropy fetch 17\n  entropy fetch 17 -O run-17", Args: cli.Argument(1, -1, "a job ID")}
-	c.Flags().StringVarP(&dir, "output-dir", "O", "", "write the files to `DIR` (default: the job's directory)")
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, ids, err := cli.ConnectJobs(ctx, a, args)
-		if err != nil {
-			return err
+		Example: "  entropy fetch 17\n  entropy fetch 17 --list\n  entropy fetch 17 --only 'results/*.json' -O run-17", Args: cli.Argument(1, -1, "a job ID")}
+	c.Flags().StringVarP(&f.dir, "output-dir", "O", "", "write the files to `DIR` (default: the job's directory)")
+	c.Flags().StringArrayVar(&f.only, "only", nil, "fetch only this `PATH`, directory or pattern, such as '**/*.csv' (repeatable)")
+	c.Flags().BoolVar(&f.list, "list", false, "list the files with their sizes, and write nothing")
+	return a.Command(c, f.run)
+}
+
+// fetchRun is one run of the fetch command.
+type fetchRun struct {
+	a        *cli.App
+	batchDir BatchDirectory
+	dir      string
+	only     []string
+	list     bool
+}
+
+func (f *fetchRun) run(ctx context.Context, args []string) error {
+	service, ids, err := cli.ConnectJobs(ctx, f.a, args)
+	if err != nil {
+		return err
+	}
+	jobs, problems := make([]*entropy.Job, len(ids)), make([]error, len(ids))
+	err = tree.Parallel(ctx, len(ids), download.Concurrency, func(ctx context.Context, i int) error {
+		if jobs[i], problems[i] = service.Job(ctx, ids[i]); problems[i] == nil && f.dir == "" && !f.list {
+			problems[i] = checkOwnJob(ctx, service, jobs[i])
 		}
-		jobs, problems := make([]*entropy.Job, len(ids)), make([]error, len(ids))
-		err = tree.Parallel(ctx, len(ids), download.Concurrency, func(ctx context.Context, i int) error {
-			if jobs[i], problems[i] = service.Job(ctx, ids[i]); problems[i] == nil && dir == "" {
-				problems[i] = checkOwnJob(ctx, service, jobs[i])
-			}
-			return nil
-		})
-		notes := &notebook{a: a, service: service, fetched: true}
-		defer notes.print()
-		for i := 0; i < len(jobs) && err == nil; i++ {
-			if problems[i] != nil {
-				return problems[i]
-			}
-			j, to := jobs[i], dir
-			if to == "" && j.Spec.Batch != nil {
-				to, err = batchDir(ctx, a, service, j)
-			} else if to == "" {
-				to, err = defaultDir(j)
+		return nil
+	})
+	notes := &notebook{a: f.a, service: service, fetched: true}
+	defer notes.print()
+	var doubt error // the other jobs are still fetched
+	for i := 0; i < len(jobs) && err == nil; i++ {
+		switch err = problems[i]; {
+		case err != nil:
+		case f.list:
+			err = f.print(ctx, service, jobs[i])
+		default:
+			err = f.fetch(ctx, service, jobs[i], notes)
+		}
+		if changes.Doubtful(err) {
+			if doubt == nil || errors.As(err, new(changes.PartialError)) {
+				doubt, err = err, doubt
 			}
 			if err != nil {
-				break
+				f.a.Notef("warning: %s", cli.Printable(err.Error()))
 			}
-			if err = Fetch(ctx, a, service, j, to, false); j.Spec.Batch == nil {
-				notes.add(ctx, j)
-			}
+			err = nil
 		}
+	}
+	return fetchOutcome(cmp.Or(err, doubt))
+}
+
+// fetchOutcome gives a fetch's error its exit code.
+func fetchOutcome(err error) error {
+	if errors.As(err, new(changes.PartialError)) {
+		return cli.Outcome{Code: cli.ExitJobFailed, Message: err.Error()}
+	}
+	return err
+}
+
+// fetch downloads a job's files, and prints their paths.
+func (f *fetchRun) fetch(ctx context.Context, service cli.Client, j *entropy.Job, notes *notebook) (err error) {
+	dir := f.dir
+	if dir == "" && j.Spec.Batch != nil {
+		dir, err = f.batchDir(ctx, f.a, service, j)
+	} else if dir == "" {
+		dir, err = defaultDir(j)
+	}
+	if err != nil {
 		return err
-	})
+	}
+	o, clearBar := newObserver(f.a, cli.WatchPatience)
+	o.Only = f.only
+	written, err := changes.Fetch(ctx, service, j, dir, o)
+	clearBar()
+	notes.add(ctx, j)
+	return cmp.Or(printFiles(f.a, dir, written), err)
+}
+
+// print lists a job's files.
+func (f *fetchRun) print(ctx context.Context, service cli.Client, j *entropy.Job) error {
+	o, _ := newObserver(f.a, cli.WatchPatience)
+	o.Only = f.only
+	stored, err := changes.Names(ctx, service, j, o)
+	if err != nil && len(stored) == 0 {
+		return err
+	}
+	files := make([]entropy.Artifact, len(stored))
+	for i := range stored {
+		files[i] = stored[i].Artifact
+	}
+	slices.SortFunc(files, func(a, b entropy.Artifact) int { return strings.Compare(a.Name, b.Name) })
+	return cmp.Or(cli.List(f.a, files, func(files []entropy.Artifact) *cli.Table {
+		t := new(cli.Table)
+		t.Row("SIZE", "NAME")
+		for _, file := range files {
+			t.Row(human.Size(file.Size), file.Name)
+		}
+		return t
+	}), err)
 }
 
 // defaultDir returns the directory for the files of a job that is not a batch job. For a --here job it may return "".
@@ -92,9 +164,9 @@ func checkOwnJob(ctx context.Context, service cli.Client, j *entropy.Job) error 
 }
 
 // projectDir returns the current directory or its subdirectory, whichever has the name of j's project, or else "". For a
-// --here job, it returns the job's own directory if that is on this host.
+// batch or --here job, it returns the job's own directory if that is on this host.
 func projectDir(j *entropy.Job) string {
-	if j.Spec.Here != nil {
+	if dirid.Placement(&j.Spec) != nil {
 		return changes.OwnDirectory(j)
 	}
 	if j.Spec.Project == nil {
@@ -116,7 +188,7 @@ func projectDir(j *entropy.Job) string {
 // The returned function erases the progress bar.
 func newObserver(a *cli.App, patience time.Duration) (_ changes.Observer, clearBar func()) {
 	var bar *cli.Progress
-	o := changes.Observer{Patience: a.NewPatience(patience), End: EndOf}
+	o := changes.Observer{Patience: a.NewPatience(patience)}
 	o.Notef = func(format string, args ...any) {
 		bar.Clear()
 		a.Notef("%s", cli.Printable(fmt.Sprintf(format, args...)))
@@ -129,36 +201,23 @@ func newObserver(a *cli.App, patience time.Duration) (_ changes.Observer, clearB
 	return o, func() { bar.Clear() }
 }
 
-// Fetch downloads a job's files into dir, and prints their paths. For brief, see [changes.Observer].
-func Fetch(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, dir string, brief bool) error {
-	o, clearBar := newObserver(a, cli.WatchPatience)
-	o.Brief = brief
-	written, err := changes.Fetch(ctx, service, j, dir, o)
-	clearBar()
+// printFiles prints the paths of the files that were written into dir. In JSON, it adds the fields of an artifact.
+func printFiles(a *cli.App, dir string, written []changes.Written) error {
 	for _, w := range written {
-		if err := printFile(a, dir, w.Path, w.Artifact); err != nil {
+		done := struct {
+			*entropy.Artifact
+			Path string `json:"path"`
+		}{w.Artifact, filepath.Join(dir, filepath.FromSlash(w.Path))}
+		if err := a.One(done, func() error { return a.Printf("%s\n", cli.Printable(done.Path)) }); err != nil {
 			return err
 		}
 	}
-	return err
-}
-
-// noteDirectory warns about conflicting writes and lost files after a batch job has ended. It applies only to jobs
-// whose working directory was shipped (uploaded).
-func (w *waiter) noteDirectory(ctx context.Context, j *entropy.Job) {
-	if !shipped.Is(&j.Spec) || w.quiet && w.original || j.FilesDeletedAt != nil { // sbatch --wait reports conflicts when it fetches the files
-		return
-	}
-	w.bar.clear()
-	o, _ := newObserver(w.a, cli.SendPatience)
-	if err := changes.NoteConflicts(ctx, w.service, j, o); err != nil {
-		w.a.Notef("warning: cannot check the files of job %s for conflicts: %v", cli.JobRef(j), err)
-	}
+	return nil
 }
 
 // noteChanges tells the submitter of a finished job how to fetch its changes.
 func noteChanges(a *cli.App, j *entropy.Job) {
-	if j.Spec.Batch == nil && (j.Array != nil && j.Spec.Project != nil || len(j.Deliveries()) > 0) {
+	if j.Array != nil && j.Spec.Project != nil || len(j.Deliveries()) > 0 {
 		where := ""
 		if j.Spec.Project != nil && projectDir(j) == "" {
 			where = " in the project's directory"
@@ -167,9 +226,9 @@ func noteChanges(a *cli.App, j *entropy.Job) {
 	}
 }
 
-// awaitArtifacts waits for the artifacts of a canceled job, and returns its new record.
+// awaitArtifacts waits for the artifacts of a canceled job, or the files of a batch job, and returns its new record.
 func awaitArtifacts(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) (*entropy.Job, error) {
-	if j.State != entropy.Canceled {
+	if j.State != entropy.Canceled && (!shipped.Is(&j.Spec) || !j.State.Terminal()) {
 		return j, nil
 	}
 	j, err := awaitFiles(ctx, a, service, j)
@@ -228,14 +287,4 @@ func awaitFiles(ctx context.Context, a *cli.App, service cli.Client, j *entropy.
 		return err
 	})
 	return now, err
-}
-
-// PassedOn calls [changes.PassedOn].
-func PassedOn(ctx context.Context, a *cli.App, j *entropy.Job) ([]shipped.Entry, error) {
-	service, err := a.Connect()
-	if err != nil {
-		return nil, err
-	}
-	o, _ := newObserver(a, cli.SendPatience)
-	return changes.PassedOn(ctx, service, j, o)
 }

@@ -77,13 +77,15 @@ func noteRetriedCopies(ctx context.Context, a *cli.App, service cli.Client, r *e
 	}
 }
 
-// fetchHere brings the files of a job that this command has submitted into its directory. It prints a summary of one
-// line on stderr, because stdout belongs to the job.
-func fetchHere(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) error {
+// hereDir returns the directory of a --here job that this command has submitted.
+func hereDir(j *entropy.Job) string { return cmp.Or(submit.SubmittedFrom(&j.Spec), ".") }
+
+// FetchBriefly brings the files of a job that this command has submitted into dir. It prints a summary of one line on stderr,
+// because stdout belongs to the job. If lenient is true, the job's end decides the exit code, and contested paths get only a warning.
+func FetchBriefly(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, dir string, lenient bool) error {
 	var summary []string
 	o, clearBar := newObserver(a, cli.WatchPatience)
 	o.Brief, o.Routine = true, func(text string) { summary = append(summary, text) }
-	dir := cmp.Or(submit.SubmittedFrom(&j.Spec), ".")
 	written, err := changes.Fetch(ctx, service, j, dir, o)
 	if clearBar(); len(written) > 0 {
 		summary = slices.Insert(summary, 0, "fetched "+human.Some(localNames(dir, written), 3))
@@ -91,10 +93,14 @@ func fetchHere(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 	if len(summary) > 0 {
 		a.Notef("%s", cli.Printable(strings.Join(summary, "; ")))
 	}
-	if err == nil {
-		return nil
+	if err == nil || changes.Doubtful(err) && !lenient {
+		return fetchOutcome(err)
 	}
 	cause, _ := cli.Describe(err)
+	if changes.Doubtful(err) {
+		a.Notef("warning: %s", cause)
+		return nil
+	}
 	if !changes.Undelivered(err) {
 		cause += "; to try again, run: entropy fetch " + cli.JobRef(j)
 	}
@@ -126,7 +132,7 @@ func (r *runner) finish(ctx context.Context, j *entropy.Job, signals <-chan os.S
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	fetched := make(chan error, 1)
-	go func() { fetched <- fetchHere(ctx, r.a, r.service, j) }()
+	go func() { fetched <- FetchBriefly(ctx, r.a, r.service, j, hereDir(j), j.State != entropy.Succeeded) }()
 	for {
 		select {
 		case s := <-signals:

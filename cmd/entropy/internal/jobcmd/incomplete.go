@@ -3,6 +3,7 @@ package jobcmd
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
@@ -10,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/floor"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 )
 
@@ -17,7 +19,7 @@ func onWorker(j *entropy.Job) bool { return j.State == entropy.Assigned || j.Sta
 
 // checkArrived returns an error if artifacts of a job are still on its worker. Attempt 0 means the job's result.
 func checkArrived(ctx context.Context, service cli.Client, j *entropy.Job, attempt int) error {
-	if j.State == entropy.Canceled {
+	if j.State == entropy.Canceled || shipped.Is(&j.Spec) && j.State.Terminal() {
 		return changes.CheckArrived(j)
 	}
 	if !onWorker(j) || attempt != 0 && attempt != j.Attempt {
@@ -30,12 +32,16 @@ func checkArrived(ctx context.Context, service cli.Client, j *entropy.Job, attem
 	return err
 }
 
-// lateFiles returns the error of the first job whose artifacts have not arrived.
+// lateFiles returns the error of the first array that has partly failed, or else of the first job whose artifacts have not arrived.
 func lateFiles(all []jobFiles) (err error) {
+	var partial error
 	for i := range all {
-		err = cmp.Or(err, all[i].late)
+		err, partial = cmp.Or(err, all[i].late), cmp.Or(partial, all[i].partial)
 	}
-	return err
+	if partial != nil && err != nil {
+		return fmt.Errorf("%w; %v", partial, err) //nolint:errorlint // the first error decides the exit code
+	}
+	return cmp.Or(partial, err)
 }
 
 // warnIncomplete warns if some of a job's output was lost, or waits on its worker.

@@ -13,9 +13,11 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/differs"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/jobnotes"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 const shownNotes = 8
@@ -61,9 +63,9 @@ func (g *noteGroup) String() string {
 	return "job " + who + ": " + cli.Printable(g.text)
 }
 
-// add collects the notes of a finished job, or of an array's members. It skips batch jobs; see [noteFiles].
+// add collects the notes of a finished job, or of an array's members. It skips batch jobs in a shared directory.
 func (b *notebook) add(ctx context.Context, j *entropy.Job) {
-	if j.Spec.Batch != nil || !j.State.Terminal() {
+	if j.Spec.Batch != nil && !shipped.Is(&j.Spec) || !j.State.Terminal() {
 		return
 	}
 	if b.byKey == nil {
@@ -107,7 +109,8 @@ func (b *notebook) addNotes(ctx context.Context, j *entropy.Job, ref string, sam
 			b.differs.Add(note)
 			return true
 		}
-		return note == jobnotes.Rerun || (b.fetched || b.attached) && reasons.Warning.In(note) || b.attached && reasons.OutputCut.In(note)
+		return note == jobnotes.Rerun || (b.fetched || b.attached) && reasons.Warning.In(note) || b.fetched && reasons.Conflict.In(note) ||
+			b.attached && reasons.OutputCut.In(note)
 	})
 	b.record(j.ID, ref, notes, sampled)
 }
@@ -121,7 +124,7 @@ func (b *notebook) missingInputs(ctx context.Context, j *entropy.Job) (notes []s
 		return nil
 	}
 	for _, d := range j.Spec.After {
-		if d.Into == "" || d.On != jobs.OnEnd {
+		if d.Into == "" || slurm.IsResultDir(d.Into) || d.On != jobs.OnEnd {
 			continue
 		}
 		up, known := b.sources[d.Job]

@@ -58,6 +58,7 @@ type WaitOptions struct {
 	Quiet   bool          // print nothing to stdout
 
 	NoEstimate bool // do not print when the job should end
+	Fetched    bool // the caller fetches the files
 }
 
 const (
@@ -74,14 +75,14 @@ const (
 // WaitFor waits until every job has ended. Its error carries the exit code.
 func WaitFor(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.JobID, o WaitOptions) (err error) {
 	unlimited := ctx
-	w := &waiter{a: a, service: service, quiet: o.Quiet, fetch: o.fetch, original: jobs.OriginalFrom(ctx), patience: a.NewPatience(cli.SendPatience)}
+	w := &waiter{a: a, service: service, quiet: o.Quiet, fetch: o.fetch || o.Fetched, original: jobs.OriginalFrom(ctx), patience: a.NewPatience(cli.SendPatience)}
 	if o.timeout > 0 {
 		w.deadline = a.Now().Add(o.timeout)
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, o.timeout+answerSlack)
 		defer cancel()
 	}
-	w.notes = &notebook{a: a, service: service, fetched: o.fetch}
+	w.notes = &notebook{a: a, service: service, fetched: w.fetch}
 	defer w.notes.print()
 	bar := newTally(a, len(ids))
 	defer bar.clear()
@@ -108,7 +109,7 @@ func WaitFor(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.
 		bar.clear()
 		j, err := cli.Patiently(unlimited, a, func() (*entropy.Job, error) { return service.Job(unlimited, ids[0]) })
 		if err == nil {
-			err = fetchHere(unlimited, a, service, j)
+			err = FetchBriefly(unlimited, a, service, j, hereDir(j), len(w.bad) > 0)
 		}
 		if err != nil {
 			return err
@@ -201,9 +202,8 @@ func (w *waiter) inOrder(ctx context.Context, ids []entropy.JobID) ([]entropy.Jo
 	return slices.DeleteFunc(slices.Clone(ids), func(id entropy.JobID) bool { return ended[id] }), nil
 }
 
-// report prints a finished job, with notes on its working directory.
+// report prints a finished job, with its notes.
 func (w *waiter) report(ctx context.Context, j *entropy.Job) error {
-	w.noteDirectory(ctx, j)
 	w.notes.add(ctx, j)
 	if err := w.end(j); err != nil {
 		return err
@@ -235,7 +235,7 @@ func (w *waiter) end(j *entropy.Job) error {
 		return nil
 	}
 	w.bar.clear()
-	if shipped.IsHere(&j.Spec) {
+	if shipped.Continues(&j.Spec) {
 		defer noteChanges(w.a, j)
 	}
 	if w.a.Global.Output != cli.OutputText {

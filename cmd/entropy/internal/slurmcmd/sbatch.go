@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
+	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
@@ -151,6 +153,7 @@ func (b *batchJob) deliver(ctx context.Context) error {
 	}
 	if result.Created {
 		b.warnOfOldOutput(began)
+		b.recordCopy(began)
 	}
 	if queue := b.sub.Spec.Queue; queue != "" && queue != jobs.DefaultQueue && !b.brief {
 		policy, err := service.Policy(ctx)
@@ -180,7 +183,7 @@ func (b *batchJob) send(ctx context.Context) (service cli.Client, result entropy
 // of any member.
 func (b *batchJob) wait(ctx context.Context) error {
 	ctx = jobs.WithOriginal(ctx, true) // to Slurm, a retry is another submission
-	ended := jobcmd.WaitFor(ctx, b.a, b.service, []entropy.JobID{b.id}, jobcmd.WaitOptions{Quiet: true, NoEstimate: true})
+	ended := jobcmd.WaitFor(ctx, b.a, b.service, []entropy.JobID{b.id}, jobcmd.WaitOptions{Quiet: true, NoEstimate: true, Fetched: true})
 	outcome, failed := ended.(cli.Outcome) //nolint:errorlint // it is not wrapped
 	if ended != nil && !failed {
 		return ended
@@ -207,12 +210,21 @@ func (b *batchJob) wait(ctx context.Context) error {
 	return outcome
 }
 
-// fetchShipped downloads a finished job's files if its directory was shipped, that is, uploaded to the workers.
+// recordCopy records a shipped job in its directory, for its fetch.
+func (b *batchJob) recordCopy(at time.Time) {
+	if !shipped.Is(&b.sub.Spec) {
+		return
+	}
+	if dir, err := changes.OpenDirectory(b.dir); err == nil {
+		dir.Submitted(b.id, &b.sub.Spec, at)
+		_ = dir.Close() // the fetch warns of an unusable record
+	}
+}
+
+// fetchShipped downloads a finished job's files if its directory was shipped. Contested paths leave Slurm's exit code as it is.
 func (b *batchJob) fetchShipped(ctx context.Context, j *entropy.Job) error {
 	if !shipped.Is(&j.Spec) {
 		return nil
 	}
-	quiet := *b.a
-	quiet.Stdout = io.Discard // stdout is reserved for the job's number or output
-	return jobcmd.Fetch(ctx, &quiet, b.service, j, b.dir, true)
+	return jobcmd.FetchBriefly(ctx, b.a, b.service, j, b.dir, true)
 }

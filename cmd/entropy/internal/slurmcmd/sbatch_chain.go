@@ -12,7 +12,6 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
@@ -225,50 +224,16 @@ func (b *batchJob) takeResults(c *chain) error {
 	return nil
 }
 
-// declineChanged finds the files that the user fetched from a dependency and then changed or deleted, and tells the new
-// job not to inherit them. Each is identified by its mark, the ID of the write that produced it. Only this client can
-// find them: to the control plane, a deleted or reverted file looks like one that was never fetched.
-func (b *batchJob) declineChanged(ctx context.Context, c *chain) (err error) {
-	after := slices.DeleteFunc(slices.Clone(c.after), func(up *entropy.Job) bool { return up == nil || ranInPlace(up) || !b.sameDirectory(up) })
-	if !shipped.Is(&b.sub.Spec) || len(after) == 0 {
-		return nil
+// declineChanged keeps the new job from inheriting the files that the user fetched from a dependency, and then changed or deleted.
+func (b *batchJob) declineChanged(ctx context.Context) error {
+	service, err := b.a.Connect()
+	if err != nil || !shipped.Is(&b.sub.Spec) {
+		return err
 	}
-	marks := changes.ChangedSinceFetch(ctx, b.dir)
-	if len(marks) > shipped.MaxDeclined/2 { // dropping the files of unrelated jobs costs requests, so do it only for a long list
-		if marks, err = b.passedOn(ctx, after, marks); err != nil {
-			return err
-		}
+	tooMany, err := changes.Decline(ctx, service, &b.sub.Spec, b.dir)
+	if tooMany > 0 {
+		return cli.Usagef("%d fetched files of its dependencies were changed or deleted, and at most %d can be left out", tooMany, shipped.MaxDeclined).
+			WithHint("leave out the dependency to ship the directory as it is")
 	}
-	for _, up := range after { // also decline what each dependency declined, because another dependency may still supply it
-		for mark := range strings.FieldsSeq(up.Spec.Batch.Variables[shipped.DeclinedVariable]) {
-			if len(marks) < shipped.MaxDeclined && !slices.Contains(marks, mark) {
-				marks = append(marks, mark)
-			}
-		}
-	}
-	if len(marks) > 0 {
-		b.sub.Spec.Batch.Variables[shipped.DeclinedVariable] = strings.Join(marks, " ")
-	}
-	return nil
-}
-
-// passedOn narrows a list of changed files to those that the new job would inherit from the given jobs. Files are
-// identified by [shipped.Entry.Mark], and the list must be sorted.
-func (b *batchJob) passedOn(ctx context.Context, jobs []*entropy.Job, changed []string) (marks []string, _ error) {
-	for _, up := range jobs {
-		entries, err := jobcmd.PassedOn(ctx, b.a, up)
-		if err != nil {
-			return nil, err
-		}
-		for _, e := range entries {
-			if i, found := slices.BinarySearch(changed, e.Mark()); found && !slices.Contains(marks, changed[i]) {
-				marks = append(marks, changed[i])
-			}
-		}
-		if len(marks) > shipped.MaxDeclined {
-			return nil, cli.Usagef("more than %d fetched files of job %s were changed or deleted", shipped.MaxDeclined, cli.JobRef(up)).
-				WithHint("leave out the dependency to ship the directory as it is")
-		}
-	}
-	return marks, nil
+	return err
 }

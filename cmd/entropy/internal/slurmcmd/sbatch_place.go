@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"maps"
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -22,7 +20,6 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
-	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
@@ -61,7 +58,7 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 	if err := b.takeResults(chain); err != nil {
 		return err
 	}
-	return b.declineChanged(ctx, chain)
+	return b.declineChanged(ctx)
 }
 
 // inform prints an informational note, unless the output should be quiet.
@@ -171,9 +168,7 @@ func (b *batchJob) ship(ctx context.Context, p *submit.Placement, why string) er
 		if options.NoIgnoreFiles {
 			spec.Batch.Variables[shipped.TimeVariable] = strconv.FormatInt(b.a.Now().UnixNano(), 10)
 		}
-		if options.Fetched, options.Omit = changes.FetchedForBatch(ctx, b.dir); len(options.Omit) > 0 {
-			b.inform("the extra copies that a fetch made are not shipped: %s", cli.Printable(human.Some(slices.Sorted(maps.Keys(options.Omit)), 2)))
-		}
+		options.Fetched, options.Omit = changes.Fetched(b.dir)
 		project, err := p.Snapshot(ctx, options, why)
 		if err != nil {
 			return err
@@ -230,9 +225,6 @@ func (b *batchJob) warnOfOwnPath() {
 	}
 }
 
-var comparesTimes = lazyregexp.New(`(?m)^[^#\n]*?(\bls(?: +[^\s;&|)]+)*? +(?:-[A-Za-z1]*t[A-Za-z1]*|--sort=time)\b|` +
-	` -(?:nt|ot|newer\w*|mtime|mmin) |%T@|getmtime|st_mtime)`)
-
 // warnOfLimits warns about the ways in which the job will behave differently because it runs in an uploaded copy rather
 // than in a shared directory.
 func (b *batchJob) warnOfLimits() {
@@ -246,10 +238,6 @@ func (b *batchJob) warnOfLimits() {
 	}
 	if spec.Nodes != nil && spec.Checkpoint != nil {
 		b.a.Notef("warning: checkpoints do not include the directories of the nodes after the first")
-	}
-	if m := comparesTimes().FindSubmatch(b.text); m != nil {
-		b.a.Notef("warning: shipped directories, unlike files, lose their modification times, so %q may pick the wrong one; choose them by name",
-			strings.TrimSpace(string(m[1])))
 	}
 }
 

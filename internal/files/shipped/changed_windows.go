@@ -1,5 +1,0 @@
-package shipped
-
-import "io/fs"
-
-func changedAt(info fs.FileInfo) int64 { return info.ModTime().UnixNano() }
