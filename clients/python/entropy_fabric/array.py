@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Optional, Sequence, TypeVar, Union, overload
 
 from . import files
-from .changes import fetch
 from .download import CONCURRENCY
 from .ends import Ends
 from .errors import Conflict
+from .fetch import fetch
 from .job import FRESH, Expected, Job
 from .logs import WAIT
 from .stopped import StopCheck
@@ -128,7 +128,7 @@ class JobArray(Sequence[Job]):
 
     def fetch(self, directory: "str | os.PathLike[str] | None" = None) -> List[Path]:
         """Like ``Job.fetch``, for all members. Files arrive where the program wrote them."""
-        return fetch(self._client, Job(self._client, {"id": self.id}), list(self._latest()), directory, self._indexes)
+        return fetch(self._client.transport, self.id, directory)
 
     def with_retries(self) -> "JobArray":
         """Returns the array itself, which always includes the retries of its members."""

@@ -39,18 +39,17 @@ class Source(NamedTuple):
 
 
 class Wanted(NamedTuple):
-    """A file to download, or a link to create."""
+    """A file to download."""
 
     name: str
     size: int
     sha256: str
-    mode: int  # exact for an artifact, and subject to the umask for a change
+    mode: int
     directory: Path  # for the temporary file
     source: Source
     blob: str  # an artifact's name, or the hash of the changes that contain the file
     offset: int = 0
     position: int = -1  # in the list of artifacts
-    target: str = ""
 
 
 class _Stream:
@@ -208,9 +207,6 @@ def _write(f: Wanted, stream: _Stream, blob: int, claims: dict[Path, Wanted]) ->
     """Returns the temporary name of a verified file."""
     f.directory.mkdir(parents=True, exist_ok=True)
     complete = _unused(f.directory)
-    if f.target:
-        complete.symlink_to(f.target)
-        return complete
     path, file = _create(f, claims)
     try:
         with file:
@@ -223,8 +219,7 @@ def _write(f: Wanted, stream: _Stream, blob: int, claims: dict[Path, Wanted]) ->
         path = path.replace(complete)
         if not os.path.samestat(written, path.stat()):
             raise EntropyError(f"another process has replaced the temporary file of {f.name!r}", "repeat the download")
-        if not f.source.changes or ~f.mode & 0o600:
-            path.chmod(f.mode & (path.stat().st_mode if f.source.changes else 0o777) & 0o777)
+        path.chmod(f.mode & 0o777)
     except BaseException:
         _give_up(f, path)
         raise

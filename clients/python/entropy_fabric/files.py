@@ -28,24 +28,33 @@ def listed(artifacts: "Iterable[Dict[str, Any]] | None") -> List[File]:
     return [File(a["name"], a.get("size", 0), a["sha256"], a.get("mode") or 0o644) for a in artifacts or ()]
 
 
-def read(transport: Transport, job: str, file: File) -> bytes:
+def stored(transport: Transport, job: str, attempt: int, artifacts: List[File], tree: str = "") -> Dict[str, Wanted]:
+    """Says where the artifacts of an attempt are, by name. They include the files of the tree in which a batch job saved its directory."""
+    found, blobs, changes = {}, [], Source(job, changes=True)
+    for line in read_blob(transport, changes, tree).decode().split("\n") if tree else ():
+        if line.startswith("b "):
+            blobs.append(line.split()[1])
+        elif line.startswith("f "):
+            _, mode, size, sha256, blob, offset, name = line.split(" ", 6)
+            found[name] = Wanted(name, int(size), sha256, int(mode, 8), Path(), changes, blobs[int(blob)] if int(size) else "", int(offset))
+    for i, f in enumerate(artifacts):
+        found.pop(f.name, None)
+        found[f.name] = Wanted(f.name, f.size, f.sha256, f.mode, Path(), Source(job, attempt), f.name, 0, i)
+    return found
+
+
+def read(transport: Transport, file: Wanted) -> bytes:
     """Returns the verified content of one file."""
-    data = read_blob(transport, Source(job), file.name)
+    data = read_blob(transport, file.source, file.blob)[file.offset : file.offset + file.size] if file.blob else b""
     if hashlib.sha256(data).hexdigest() != file.sha256:
         raise OutcomeUnknown("%s arrived damaged" % file.name, "repeat it", "unknown")
     return data
 
 
-def download(transport: Transport, job: str, files: List[File], directory: Path, attempt: int) -> List[Path]:
-    """Downloads files into a directory. Each file appears atomically, after its checksum is verified."""
-    return save(transport, plan(job, files, directory, attempt, {}))
-
-
-def plan(job: str, files: List[File], directory: Path, attempt: int, positions: Dict[str, int]) -> Dict[Path, Wanted]:
-    """Returns the downloads of files, by destination. The positions are those in the job's list of artifacts."""
+def plan(files: Iterable[Wanted], directory: Path) -> Dict[Path, Wanted]:
+    """Returns the downloads of files, by destination."""
     places = {_below(directory, f.name): f for f in files}
-    return {place: Wanted(f.name, f.size, f.sha256, f.mode, place.parent, Source(job, attempt), f.name, 0, positions.get(f.name, -1))
-            for place, f in places.items()}
+    return {place: f._replace(directory=place.parent) for place, f in places.items()}
 
 
 def save(transport: Transport, wanted: Dict[Path, Wanted]) -> List[Path]:

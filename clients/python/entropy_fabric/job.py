@@ -11,12 +11,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Literal, Mapping, NamedTuple, Optional, Union, overload
 
 from . import files, logs, mail, reasons
-from .changes import await_files, check_arrived, fetch
 from .edit import edit
 from .errors import EntropyError, JobCanceled, JobFailed, NotFound, OutputCut, OutputCutWarning, Unavailable
+from .fetch import fetch
 from .files import File
 from .notes import log_notes
 from .stopped import warn_if_stopped
+from .transit import await_files, check_arrived
 from .transport import FIRST_CONTACT, PAUSES, route
 from .values import Duration, read_time, seconds
 
@@ -343,18 +344,27 @@ class Job:
 
     def files(self, attempt: int = 0) -> List[File]:
         """Returns the job's artifacts, or those of a failed attempt. It waits for those of a canceled job."""
-        if attempt and self.state == "canceled":
+        return [File(f.name, f.size, f.sha256, f.mode) for f in self._stored(attempt).values()]
+
+    def _stored(self, attempt: int = 0) -> Dict[str, files.Wanted]:
+        shipped = self.info["spec"].get("batch") and self.info["spec"].get("project")
+        if shipped:
+            self.refresh()
+        if (attempt and self.state == "canceled") or shipped:
             await_files(self._client, self)
         answer = self._client.call("GET", route("/v1/jobs/{}/artifacts", self.id), query={"attempt": attempt or None})
-        return files.listed(answer["artifacts"])
+        number = attempt or (self.info.get("attempt") if self.state == "succeeded" else 0)
+        trees = [d["changes"]["sha256"] for a in self.info.get("attempts") or () if shipped and a["number"] == number
+                 for d in a.get("deliveries") or () if d["assignment_id"] == a["assignment_id"] and d.get("changes") and not d.get("recovered")]
+        return files.stored(self._client.transport, self.id, attempt, files.listed(answer["artifacts"]), *trees)
 
     def read(self, name: str) -> bytes:
         """Returns the content of one artifact."""
         known = [a for a in self._info.get("artifacts") or () if a["name"] == name]
-        found = files.listed(known) or [f for f in self.files() if f.name == name]
-        if not found:
+        found = files.stored(self._client.transport, self.id, 0, files.listed(known)) or self._stored()
+        if name not in found:
             raise NotFound("job %s has no artifact %r" % (self.id, name), "list its artifacts with files()", "not_found")
-        return files.read(self._client.transport, self.id, found[0])
+        return files.read(self._client.transport, found[name])
 
     def download(self, directory: "str | os.PathLike[str]", names: Optional[Iterable[str]] = None, attempt: int = 0) -> List[Path]:
         """Downloads the named artifacts, or all of them, into a directory and returns their
@@ -364,18 +374,18 @@ class Job:
     def _downloads(self, directory: Path, names: Union[str, Iterable[str], None], attempt: int = 0) -> Dict[Path, files.Wanted]:
         if not attempt:
             check_arrived(self._client, self)
-        found = {f.name: f for f in self.files(attempt)}
+        found = self._stored(attempt)
         wanted = list(found) if names is None else [names] if isinstance(names, str) else list(names)
         for name in wanted:
             if name not in found:
                 raise NotFound("job %s has no artifact %r" % (self.id, name), "its artifacts: %s" % (", ".join(sorted(found)[:10]) or "none"), "not_found")
-        return files.plan(self.id, [found[name] for name in wanted], directory, attempt, {name: i for i, name in enumerate(found)})
+        return files.plan([found[name] for name in wanted], directory)
 
     def fetch(self, directory: "str | os.PathLike[str] | None" = None) -> List[Path]:
         """Writes what the finished job wrote in its directory, and its other artifacts, into a directory, and returns
-        the paths. It replaces only files that you have not edited, and logs a warning for the others.
+        the paths. It runs ``entropy fetch``, which must be in ``PATH``, and logs its warnings.
         For a job that you submitted on this host with ``--here`` or ``sbatch``, the default is its own directory."""
-        return fetch(self._client, self, [self], directory)
+        return fetch(self._client.transport, self.id, directory)
 
     # What can be done to it.
 

@@ -69,47 +69,22 @@ class TestProjects(unittest.TestCase):
         job.wait(PATIENCE).fetch(self.project)
         self.assertLess((self.project / "out").stat().st_mtime_ns, (self.project / "code").stat().st_mtime_ns)
 
-    def test_fetch_of_a_batch_job_names_the_command_that_it_lacks(self) -> None:
+    def test_fetch_without_the_program_writes_nothing(self) -> None:
         self.write({"code": "1"})
-        command = [os.path.abspath(PROGRAM), "sbatch", "--parsable", "--hold", "--wrap", "true"]
+        job = client.submit(["touch", "out"], project=self.project).wait(PATIENCE)
+        with mock.patch.dict(os.environ, PATH=""), self.assertRaisesRegex(InvalidRequest, "go install"):
+            job.fetch(self.project)
+        self.assertFalse((self.project / "out").exists())
+
+    def test_a_batch_jobs_files_are_downloaded_without_the_program(self) -> None:
+        self.write({"code": "1"})
+        command = [os.path.abspath(PROGRAM), "sbatch", "--parsable", "--ship", "-o", "/dev/null", "--wrap", "echo 1 >a; echo 22 >b; : >c"]
         number = subprocess.check_output(command, env=lab.environment, cwd=self.project, text=True).strip()
-        with mock.patch.dict(os.environ, PATH=""), self.assertRaisesRegex(InvalidRequest, f"entropy fetch {number}"):
-            next(job for job in client.jobs() if job.number == int(number)).fetch()
-
-    def test_fetch_brings_a_chain_into_its_own_directory(self) -> None:
-        self.write({"raw": "raw", "notes": "mine", "code": "1", "tool": ""})
-
-        def here(script: str, *flags: str) -> Job:
-            command = [os.path.abspath(PROGRAM), "submit", "--here", "--no-retry", *flags, "--", "sh", "-c", script]
-            done = subprocess.run(command, env=lab.environment, cwd=self.project, check=True, capture_output=True, text=True)
-            return client.job(done.stdout.strip()).wait(PATIENCE)
-
-        train = here("cp data model", "--after", here("mv raw data; chmod +x tool", "--project", ".").id)
-        self.write({"code": "2"})
-        with self.assertLogs("entropy_fabric", "WARNING") as logs:
-            self.assertEqual(sorted(train.fetch()), [self.project / "data", self.project / "model", self.project / "tool"])
-            self.assertTrue(os.access(self.project / "tool", os.X_OK))
-            self.assertLess((self.project / "model").stat().st_mtime_ns, (self.project / "code").stat().st_mtime_ns)
-            better = here("printf better >model", "--project", ".")
-            better.fetch()
-            crashed = here(": >model; : >notes; false", "--project", ".")
-            crashed.fetch()
-            self.assertEqual(here("touch direct").fetch(), [])
-        for text in ("deleted or renamed 'raw'", f"entropy fetch {train.number} -O", "nothing to fetch"):
-            self.assertIn(text, str(logs.output))
-        kept = {path.relative_to(self.project).as_posix(): path.read_text() for path in self.project.glob("job-*/[!.]*")}
-        self.assertEqual(kept, {f"job-{better.number}.files/model": "better", f"job-{crashed.number}.before.files/notes": "mine"})
-
-        self.write({".gitignore": "out\n", "out/old": "local"})
-        with mock.patch.dict(lab.environment, XDG_CACHE_HOME=os.environ["XDG_CACHE_HOME"]), self.assertLogs("entropy_fabric", "WARNING"):
-            job = here("mkdir out; printf job | tee out/old out/new", "--project", ".")
-            self.write({"out/new": "mine"})
-            aside = self.project / f"job-{job.number}.files/out/new"
-            self.assertEqual(sorted(job.fetch()), [aside, self.project / "out/old"])
-            self.assertEqual((self.project / f"job-{job.number}.before.files/out/old").read_text(), "local")
-            aside.replace(self.project / "out/new")
-            here("printf 2 >>out/new", "--project", ".").fetch()
-        self.assertEqual((self.project / "out/new").read_text(), "job2")
+        job = next(job for job in client.jobs() if job.number == int(number)).wait(PATIENCE)
+        with mock.patch.dict(os.environ, PATH=""):
+            self.assertEqual({p.name: p.read_text() for p in job.download(self.outside)}, {"a": "1\n", "b": "22\n", "c": ""})
+            self.assertEqual((job.read("b"), job.read("c")), (b"22\n", b""))
+        self.assertEqual(sorted(job.fetch()), [self.project / name for name in "abc"])
 
     def test_fetch_reports_a_job_without_changes(self) -> None:
         self.write({"code": "unchanged"})

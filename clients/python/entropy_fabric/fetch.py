@@ -1,4 +1,4 @@
-"""Fetches the files of batch jobs through the command line, which submitted them and keeps their record."""
+"""Fetches the files of jobs through the command line, which has the rules that replace the user's files."""
 
 from __future__ import annotations
 
@@ -18,13 +18,14 @@ log = logging.getLogger("entropy_fabric")
 _CODES = {2: "invalid", 3: "not_found", 4: "forbidden", 5: "conflict", 6: "unavailable"}  # by exit status
 
 
-def fetch(transport: Transport, job: str, name: str, directory: str | os.PathLike[str] | None) -> list[Path]:
+def fetch(transport: Transport, job: str, directory: str | os.PathLike[str] | None) -> list[Path]:
     """Runs ``entropy fetch`` with the client's address and credentials, and returns the paths that it wrote."""
     program = shutil.which("entropy")
     if not program:
         raise InvalidRequest(
-            f"job {job} is a batch job, whose fetch needs the entropy command",
-            f"add it to PATH, or run entropy fetch {name} where it is installed",
+            "fetch() needs the entropy program, which is not in PATH",
+            "install it with: go install github.com/entropy-fabric/entropy/cmd/entropy@latest, or with install.sh from a release; "
+            "download() gets artifacts without it",
             "invalid",
         )
     command = [program, "fetch", "--output", "jsonl", *([] if directory is None else [f"--output-dir={Path(directory)}"]), "--", job]
@@ -41,4 +42,5 @@ def fetch(transport: Transport, job: str, name: str, directory: str | os.PathLik
     if done.returncode:
         message, _, hint = failure.partition("\n  next: ")
         raise error_of(_CODES.get(done.returncode, "failed"), message, hint)
-    return [Path(json.loads(line)["path"]) for line in done.stdout.splitlines()]
+    paths = [Path(json.loads(line)["path"]) for line in done.stdout.splitlines()]
+    return [path.absolute() for path in paths] if directory is None else paths
