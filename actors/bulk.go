@@ -317,6 +317,8 @@ func (s *System) operateOnRuns(ctx context.Context, o *jobOperation, whole *entr
 	case err != nil:
 	case !whole.State.Terminal():
 		err = s.operateOnArray(ctx, o, whole)
+	case !state.Terminal() && core.PrincipalFrom(ctx).Role == core.RoleJob:
+		return nil, entropy.Errorf(entropy.CodeForbidden, "only retries of array %s are unfinished, and a job can change only its descendants", whole.ID)
 	case len(retries) == 0 && (o.verb != "cancel" || state != entropy.Canceled):
 		ended := entropy.Errorf(entropy.CodeConflict, "every member of array %s has already finished", whole.ID)
 		if whole.Array.Retries != nil && state != entropy.Failed && state != entropy.Canceled {

@@ -522,12 +522,12 @@ func (m *model) pruneEverything() {
 	}
 }
 
-// check compares a control plane with the model, and deletes from the jobs map those that were legitimately pruned.
-func (m *model) check(c *fabric.Control, jobs modelJobs) {
+// check compares a control plane with the model, and deletes from known those that were legitimately pruned.
+func (m *model) check(c *fabric.Control, known modelJobs) {
 	m.t.Helper()
 	s, gone := c.Service(), make(map[entropy.JobID]bool)
-	for id, want := range jobs {
-		j, err := s.Job(m.t.Context(), id)
+	for id, want := range known {
+		j, err := s.Job(jobs.WithOriginal(m.t.Context(), true), id)
 		if gone[id] = entropy.ErrorCode(err) == entropy.CodeNotFound; gone[id] {
 			if !want.expired && want.members == nil {
 				m.t.Fatalf("%s was protected and is gone", id)
@@ -542,12 +542,12 @@ func (m *model) check(c *fabric.Control, jobs modelJobs) {
 			m.t.Fatalf("%s: %v", id, err)
 		}
 	}
-	for id, j := range jobs {
+	for id, j := range known {
 		if j.array != "" && gone[id] != gone[j.array] {
 			m.t.Fatalf("only one of %s and its array was pruned", id)
 		}
 	}
-	maps.DeleteFunc(jobs, func(id entropy.JobID, _ modelJob) bool { return gone[id] })
+	maps.DeleteFunc(known, func(id entropy.JobID, _ modelJob) bool { return gone[id] })
 }
 
 func (m *model) checkFiles(s entropy.Service, id entropy.JobID, want modelJob) error {

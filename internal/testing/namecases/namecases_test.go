@@ -43,7 +43,7 @@ func (c *Cluster) commandLine(x Case) Answer {
 	}
 	j, exit, notes := run(command, x.Ref)
 	if exit != 0 && exit != 7 {
-		return Answer{map[int]string{2: "invalid", 3: "not_found", 5: "conflict", 8: "unfinished"}[exit], notes}
+		return Answer{map[int]string{2: "invalid", 3: "not_found", 4: "forbidden", 5: "conflict", 8: "unfinished"}[exit], notes}
 	}
 	return Answer{resultOf(x.Verb, &j), notes}
 }
@@ -120,8 +120,8 @@ func resultOf(verb string, j *entropy.Job) string {
 	return "ok"
 }
 
-// Released calls take only IDs, and mean an array's original members.
-func TestReleasedCallsKeepTheirDefaults(t *testing.T) {
+// Calls take only IDs. That of a member names one run, and that of an array includes its retries.
+func TestCallsTakeOnlyIDs(t *testing.T) {
 	t.Parallel()
 	c, ctx := Start(t), t.Context()
 	c.Sh("entropy submit --id a --name grid --array 0-1 --require never=true -- true && entropy cancel a.1 && entropy retry a.1")
@@ -136,14 +136,17 @@ func TestReleasedCallsKeepTheirDefaults(t *testing.T) {
 			t.Errorf("%s was taken for an ID: %v, %v", ref, readErr, cancelErr)
 		}
 	}
+	if j, err := client.Job(ctx, "a.1"); err != nil || j.ID != "a.1" || j.State != entropy.Canceled {
+		t.Errorf("the first run is %+v, %v", j, err)
+	}
 	if _, err := client.Cancel(ctx, "a", entropy.Operation{}); err != nil {
 		t.Fatal(err)
 	}
 	if done, err := client.Wait(ctx, []entropy.JobID{"a"}, 0); err != nil || len(done) != 1 {
-		t.Errorf("the original members have not ended: %v, %v", done, err)
+		t.Errorf("the array has not ended: %v, %v", done, err)
 	}
-	if j, err := client.Job(ctx, "a"); err != nil || j.StateWithRetries() != entropy.Pending {
-		t.Errorf("the retry is no longer pending: %+v, %v", j, err)
+	if j, err := client.Job(ctx, "a"); err != nil || j.StateWithRetries() != entropy.Canceled {
+		t.Errorf("the retry was not canceled: %+v, %v", j, err)
 	}
 }
 
@@ -157,7 +160,7 @@ func TestJobTokensStayInTheirTree(t *testing.T) {
 	c.Sh("entropy cancel child && entropy retry child")
 	for _, x := range [][3]string{
 		{"show", "kid", "child"}, {"show", "last", "child"}, {"show", "other", "not_found"}, {"show", "4", "not_found"},
-		{"cancel", "kid", "not_found"}, {"state", "kid", "pending=2"},
+		{"cancel", "kid", "forbidden"}, {"state", "kid", "pending=2"},
 	} {
 		if got := c.commandLine(Case{c.Server, c.Token("job"), x[0], x[1]}); got.Result != x[2] {
 			t.Errorf("%s %s: got %+v, want %s", x[0], x[1], got, x[2])

@@ -382,6 +382,8 @@ const journeys = {
     await button("Cancel it").click();
     await see("2 canceled, counting retries");
     await page.goto(`${lab.origin}/ui/jobs/tuning.1`);
+    await see(/using its latest run/);
+    await page.getByRole("link", { name: /^retry of job/ }).click();
     await see(/It was retried as job \d+\.1 \(canceled\)/);
   },
   async "the best member of a sweep is two clicks from the list"() {

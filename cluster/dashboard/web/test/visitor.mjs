@@ -70,7 +70,7 @@ export async function visit(browser, link) {
     },
     /** lists waits until the job list is the API's answer to a query, and returns its jobs. */
     lists: (lab, query, user) => until(async () => {
-      const { jobs } = await lab.api(`/v1/jobs?collapse=true&group=true&retries=true&${query}`, undefined, user);
+      const { jobs } = await lab.api(`/v1/jobs?collapse=true&group=true&${query}`, undefined, user);
       assert.deepEqual(await v.ids(), jobs.map((j) => j.id), `the list differs from /v1/jobs?${query}`);
       return jobs;
     }),
