@@ -16,11 +16,15 @@ import (
 )
 
 // proves P-4 (migrations): format 14 removes the labels that earlier releases added to a job's demand, and keeps the
-// others, also after an edit. A damaged job does not stop the migration.
+// others, also after an edit. A shipped batch job then needs level 2. A damaged job does not stop the migration.
 func TestFeatureLabelsAreMigrated(t *testing.T) {
 	t.Parallel()
 	type labels = map[string]string
 	secrets := labels{"A": "a"}
+	shipped := func(require labels) entropy.JobSpec {
+		return entropy.JobSpec{Batch: &entropy.Batch{Dir: entropy.Directory{Path: "/lab"}}, Require: require,
+			Project: &entropy.Tree{Path: "lab", SHA256: strings.Repeat("a", 64)}}
+	}
 	cases := []struct {
 		spec  entropy.JobSpec
 		added string
@@ -36,6 +40,8 @@ func TestFeatureLabelsAreMigrated(t *testing.T) {
 		{entropy.JobSpec{Require: labels{"actors": "yes"}}, ""},
 		{entropy.JobSpec{Require: labels{"console": "yes"}}, ""}, // the retry of an interactive job
 		{entropy.JobSpec{Require: labels{"zone": "a"}}, ""},
+		{shipped(nil), "entropy.batch trees"},
+		{shipped(labels{"zone": "a", "aisle.1": `<"é"&>`}), "entropy.batch trees"},
 		{entropy.JobSpec{Name: "edited", Secrets: secrets, Require: labels{"zone": "a"}}, "secrets"},
 	}
 	path := filepath.Join(t.TempDir(), "journal.db")

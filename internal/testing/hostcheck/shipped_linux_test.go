@@ -78,12 +78,10 @@ func TestShippedNodesKeepTheirFiles(t *testing.T) {
 			if said := l.finish(job) + l.finish(next); said != "" {
 				t.Errorf("fetch warned: %s", said)
 			}
-			l.expect("cat all shards/1; find member-1 -type f", "0 0 1 1 1 1 member-1/shards/1")
+			l.expect("cat all shards/1", "0 0 1 1 1 1")
 
-			if said := l.finish(l.submit("-N 2", `srun sh -c 'echo $SLURM_PROCID >same'`)); !strings.Contains(said, "conflict: same") {
-				t.Errorf("the conflict is not reported: %s", said)
-			}
-			l.expect("sort same $(find slurm-*.files -name same)", "0 1")
+			job = l.submit("-N 2", `srun sh -c 'echo $SLURM_PROCID >same'`)
+			l.expect("entropy wait "+job+" >&2; entropy fetch "+job+" >&2 || echo $?; test ! -e same; sort $(find slurm-*.files -name same)", "5 0 1")
 		})
 	}
 }
@@ -135,7 +133,7 @@ func TestShippedFilesArriveLate(t *testing.T) {
 	if said := l.head.Until("entropy explain %s | grep -z 'reported a success'", once); strings.Contains(said, "entropy retry") {
 		t.Errorf("explain advises a second run: %s", said)
 	}
-	l.expect("rm out; entropy slurm fetch "+once+" >&2; cat result", "42")
+	l.expect("rm out; entropy slurm fetch "+once+" 2>&1 | grep -o 'machine restarted'; cat result", "machine restarted 42")
 }
 
 // Two jobs are canceled while their worker is disconnected. One has finished there, and the other still runs.
