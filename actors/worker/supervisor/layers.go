@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
@@ -26,6 +27,9 @@ func (p *place) mountLayers() error {
 	plan, as := &p.plan, &p.item.As
 	if !plan.MountWorkdir && !plan.MountInputs {
 		return nil
+	}
+	if plan.MountWorkdir {
+		p.upper, _ = os.OpenRoot(p.dir.Scratch()) // without it, the search for changes reads the whole project
 	}
 	err := p.mount(plan)
 	if err == nil {
@@ -99,6 +103,9 @@ func (e *Engine) mount(d workspace.Dir, p *workspace.Plan, uid, gid int) error {
 
 // unmountLayers copies the run's artifacts out of its overlays, and unmounts them.
 func (p *place) unmountLayers(x *spool.Exit) {
+	if p.upper != nil {
+		defer p.upper.Close()
+	}
 	if !p.plan.MountWorkdir && !p.plan.MountInputs {
 		return
 	}

@@ -26,10 +26,11 @@ import (
 
 // place is the directories, the account and the mounts of a run.
 type place struct {
-	e    *Engine
-	item *StartItem // the place completes its account
-	dir  workspace.Dir
-	plan workspace.Plan
+	e     *Engine
+	item  *StartItem // the place completes its account
+	dir   workspace.Dir
+	plan  workspace.Plan
+	upper *os.Root // see workspace.Touched; may be nil
 
 	temp       string // the run's TMPDIR
 	setupTemp  string // its setup's TMPDIR, which like the environment is outside any overlay

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -50,6 +51,7 @@ type Start struct {
 	Built     string                 // the directory from which the setup copied generated files, or ""
 	Removed   string                 // an entry that the worker has removed, or ""
 	Live      bool                   // the job still runs, so unreadable entries are not made readable
+	Touched   map[string]bool        // unless nil, only these paths and those below them may have changed, and Entries needs no others
 	Extra
 
 	// Incomplete is called with List.Problem. It may be nil.
@@ -83,7 +85,7 @@ func Scan(dir string, start *Start) (l List) {
 	for name, e := range start.Restored {
 		missing[name] = missing[name] || e.Kind != shipped.Gone
 	}
-	_ = jobfs.Walk(root, ".", func(name string, d fs.DirEntry, err error) error { // errors are recorded in l
+	start.walk(root, func(name string, d fs.DirEntry, err error) error { // errors are recorded in l
 		switch delete(missing, name); {
 		case err != nil, name == ".":
 		case len(l.Entries) == jobs.MaxTreeEntries:
@@ -120,6 +122,30 @@ func Scan(dir string, start *Start) (l List) {
 		}
 	}
 	return l
+}
+
+// MayDiffer reports whether a path is among those that [Scan] examines.
+func (s *Start) MayDiffer(name string) bool {
+	for i := len(name); i > 0 && s.Touched != nil; i = strings.LastIndexByte(name[:i], '/') {
+		if s.Touched[name[:i]] {
+			return true
+		}
+	}
+	return s.Touched == nil
+}
+
+// walk visits the entries that may differ. It ignores the errors that visit returns.
+func (s *Start) walk(root *os.Root, visit fs.WalkDirFunc) {
+	if s.Touched == nil {
+		_ = jobfs.Walk(root, ".", visit)
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.Touched)) {
+		if info, err := root.Lstat(name); err == nil && info.IsDir() {
+			_ = jobfs.Walk(root, name, visit)
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			_ = visit(name, fs.FileInfoToDirEntry(info), err)
+		}
+	}
 }
 
 // countRecreated makes the touched files beside a deletion count as written, even with their old content and time. The job may

@@ -139,6 +139,9 @@ func describeLayers(plan *workspace.Plan, inputs []entropy.Input, start *changes
 		}
 		for i := range m.Entries {
 			e := &m.Entries[i]
+			if !start.MayDiffer(e.Path) {
+				continue
+			}
 			if given[e.Path] = e; layer != plan.Project {
 				continue
 			}
