@@ -121,10 +121,10 @@ func (d *directory) readBlob(sum string, use func(io.Reader) error) error {
 }
 
 // mayInherit reports whether the job may start with the files of another job of its tenant. A --here job takes only
-// those of its owner and directory, and no other job takes those of a --here job, which are private.
+// those of its owner and directory, and a batch job only those of batch jobs, because other changes are private.
 func (d *directory) mayInherit(ctx context.Context, up *entropy.Job) (bool, error) {
 	if d.job.Spec.Here == nil {
-		return up.Spec.Here == nil, nil
+		return up.Spec.Batch != nil, nil
 	}
 	if !shipped.SameDirectory(&d.job.Spec, &up.Spec) {
 		return false, nil
