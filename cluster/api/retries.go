@@ -20,7 +20,11 @@ const maxRefills = 10
 // withRuns notes in ctx whether a request is about the original members of arrays, rather than their latest runs.
 func withRuns(ctx context.Context, r *http.Request) (context.Context, error) {
 	// A client that states no level reads the members first, and then asks for their retries. It cannot do so for a table.
-	original := strings.HasPrefix(r.UserAgent(), "entropy") && r.Header[service.HeaderAPILevel] == nil && !strings.HasSuffix(r.URL.Path, "/table")
+	old := strings.HasPrefix(r.UserAgent(), "entropy") && r.Header[service.HeaderAPILevel] == nil
+	if old {
+		ctx = context.WithValue(ctx, oldClientKey{}, true)
+	}
+	original := old && !strings.HasSuffix(r.URL.Path, "/table")
 	if r.URL.RawQuery != "" {
 		q := newQuery(r)
 		if original = q.flag("original") || original && !q.flag("retries"); len(q.wrong) > 0 {
