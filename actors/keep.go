@@ -33,6 +33,8 @@ func (s *System) Pin(ctx context.Context, id entropy.JobID, pinned bool) (servic
 			return others, entropy.Errorf(entropy.CodeConflict, "job %s is pinned with its array, or with the job that it retries", id).WithHint("unpin that one")
 		case listed == pinned:
 			return p.Retention, nil
+		case pinned && core.PrincipalFrom(ctx).Within() != "" && len(others.Pinned) >= 9*service.MaxPolicyEntries: // the rest is for operators
+			return others, entropy.Errorf(entropy.CodeTooLarge, "too many jobs are pinned").WithHint("unpin some, or ask an operator")
 		case pinned:
 			others.Pinned = append(others.Pinned, id)
 		}
