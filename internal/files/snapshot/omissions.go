@@ -100,7 +100,7 @@ func (w *walker) noteOmissions() {
 	} else if len(w.hidden) > 0 {
 		w.Notes = append(w.Notes, text+includeHint)
 	}
-	if len(w.gitIgnored) == 0 || w.options.ShipKnown {
+	if len(w.gitIgnored) == 0 || w.options.overrules() {
 		return
 	}
 	if names := w.ignoredAmong(w.trackedFiles()); len(names) > 0 {
@@ -111,10 +111,12 @@ func (w *walker) noteOmissions() {
 	}
 }
 
+func (o *Options) overrules() bool { return o.ShipKnown || o.Edited != nil }
+
 // overrule reports whether a path that Git's rules exclude is shipped anyway, and records it. Where the user has chosen
 // to ship nothing, a fetched file is shipped only while it has the job's content.
 func (w *walker) overrule(rs rules, name string, dir bool) bool {
-	if !w.options.ShipKnown || !w.isKnown(name) {
+	if !w.options.overrules() || !w.isKnown(name) {
 		return false
 	}
 	declined := w.declined[path.Dir(name)] || rs.stays(w.prefix+name, dir)

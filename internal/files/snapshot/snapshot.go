@@ -44,6 +44,7 @@ type Options struct {
 	// Fetched lists the files that came from earlier jobs, for a warning if they are ignored.
 	Fetched []string
 	// Edited reports whether a fetched file no longer has the job's content. It is required with ShipKnown and Fetched.
+	// Alone, it includes the files of ShipKnown, but not the empty directories.
 	Edited func(ctx context.Context, name string) bool
 	// ShipKnown includes the files that Git tracks or that were fetched, even if Git's rules ignore them. It also
 	// includes ignored directories as empty ones.

@@ -169,6 +169,7 @@ func (b *batchJob) ship(ctx context.Context, p *submit.Placement, why string) er
 			spec.Batch.Variables[shipped.TimeVariable] = strconv.FormatInt(b.a.Now().UnixNano(), 10)
 		}
 		options.Fetched, options.Omit = changes.Fetched(b.dir)
+		options.Edited = changes.Edited(b.dir)
 		project, err := p.Snapshot(ctx, options, why)
 		if err != nil {
 			return err
