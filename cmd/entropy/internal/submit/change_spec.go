@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 )
 
@@ -26,6 +27,10 @@ func Clone(ctx context.Context, a *cli.App, f *Flags, old *entropy.Job, argv []s
 	}
 	if err != nil {
 		return entropy.SubmitResult{}, err
+	}
+	member, index := old.Spec.Array != nil || old.Spec.RetryOf != "", old.Spec.Env["ENTROPY_INDEX"]
+	if member && index != "" && sub.Array == nil && sub.Spec.Name != "" && !f.given.Changed("name") { // the name must still mean the array
+		sub.Spec.Name = human.Ellipsis(sub.Spec.Name, 240) + "-" + index
 	}
 	noteCloneFiles(a, &sub.Spec, old, f.Here)
 	if f.id == "" && InActor(a) {
