@@ -34,12 +34,14 @@ func TestArtifactsOfFailedJobsAndArrays(t *testing.T) {
 		n.finish(t, a, a.Spec.Array.Index-3, "", a.Spec.Env["ENTROPY_INDEX"])
 	}
 	dir := t.TempDir()
-	n.ok(t, "artifacts", "get", array, "-O", dir)
+	if code := n.run("artifacts", "get", array, "-O", dir); code != 7 {
+		t.Errorf("a partly failed array: exit %d, want 7", code)
+	}
 	read(dir, "3/out/result", "3")
-	read(dir, "4/out/result", "4")
-	n.ok(t, "artifacts", "get", array, failed, "out/result", "-O", dir)
+	read(dir, "job-4.files/out/result", "4")
+	n.run("artifacts", "get", array, failed, "out/result", "-O", dir)
 	read(dir, failed+"/out/result", "report")
-	read(dir, array+"/4/out/result", "4")
+	read(dir, array+"/3/out/result", "3")
 	if code := n.run("artifacts", "get", failed, "other", "-O", dir); code != 3 {
 		t.Errorf("a name that nothing has: exit %d, want 3", code)
 	}

@@ -142,12 +142,14 @@ func TestArtifactsGet(t *testing.T) {
 			t.Errorf("%s left %v behind", name, left)
 		}
 	}
-	trap := t.TempDir()
-	if err := os.Symlink(t.TempDir(), filepath.Join(trap, "out")); err != nil {
+	trap, outside := t.TempDir(), t.TempDir()
+	if err := os.Symlink(outside, filepath.Join(trap, "out")); err != nil {
 		t.Fatal(err)
 	}
 	j.Artifacts = []entropy.Artifact{{Name: "out/hello", SHA256: hello, Size: 5}}
-	if code := b.run("artifacts", "get", "j", "-O", trap); code != 1 {
-		t.Errorf("through a symbolic link out of the directory: exit %d, want 1", code)
+	b.run("artifacts", "get", "j", "-O", trap)
+	aside, _ := filepath.Glob(trap + "/job-*.files/out/hello")
+	if written, _ := os.ReadDir(outside); len(written) > 0 || len(aside) != 1 {
+		t.Errorf("through a symbolic link out of the directory: wrote %v, and set %q aside", written, aside)
 	}
 }

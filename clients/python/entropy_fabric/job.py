@@ -354,7 +354,7 @@ class Job:
             await_files(self._client, self)
         answer = self._client.call("GET", route("/v1/jobs/{}/artifacts", self.id), query={"attempt": attempt or None})
         number = attempt or (self.info.get("attempt") if self.state == "succeeded" else 0)
-        trees = [d["changes"]["sha256"] for a in self.info.get("attempts") or () if shipped and a["number"] == number
+        trees = [d["changes"]["tree"] for a in self.info.get("attempts") or () if shipped and a["number"] == number
                  for d in a.get("deliveries") or () if d["assignment_id"] == a["assignment_id"] and d.get("changes") and not d.get("recovered")]
         return files.stored(self._client.transport, self.id, attempt, files.listed(answer["artifacts"]), *trees)
 

@@ -72,8 +72,8 @@ func (l *listing) addArtifacts(j *entropy.Job, folder string) {
 	}
 }
 
-// Artifacts returns the artifacts of an attempt; 0 means the job's result. For a batch job, they include the files that
-// it saved with its directory.
+// Artifacts returns the artifacts of an attempt; 0 means the job's result. For a batch job, they include the files and
+// deletions that it saved with its directory.
 func Artifacts(ctx context.Context, service entropy.Service, j *entropy.Job, attempt int) ([]shipped.Entry, error) {
 	entries, err := artifactsOf(j, attempt)
 	i := slices.IndexFunc(j.Attempts, func(t entropy.Attempt) bool { return t.Number == attempt })
@@ -94,7 +94,7 @@ func Artifacts(ctx context.Context, service entropy.Service, j *entropy.Job, att
 	}
 	all, _ := l.changes()
 	for _, c := range all {
-		if c.Kind == tree.File && !names[c.Path] {
+		if c.Kind == shipped.Gone || c.Kind == tree.File && !names[c.Path] {
 			entries = append(entries, c.Entry)
 		}
 	}
@@ -108,19 +108,28 @@ func Place(ctx context.Context, service entropy.Service, dir string, jobs []*ent
 		return nil, err
 	}
 	f.dir.recovery = (&recovery{remote: f.remote}).command
-	var needed []*change
-	var present []Written
+	var all, needed []*change
 	for i, j := range jobs {
 		for _, e := range entries[i] {
-			switch c := (&change{Entry: e, from: j}); {
+			switch {
+			case InGit(e.Path):
+				f.refused = append(f.refused, e.Path)
 			case f.unwritable.refuses(&e):
 			case !filepath.IsLocal(e.Path):
 				f.lack(entropy.Errorf(entropy.CodeInvalid, "artifact %q would be written outside the output directory", e.Path))
-			case f.dir.has(ctx, c):
-				present = append(present, Written{f.dir.placed[e.SHA256], &e.Source.Artifact})
 			default:
-				needed = append(needed, c)
+				all, f.asked[shipped.Name(j)] = append(all, &change{Entry: e, from: j}), true
 			}
+		}
+	}
+	all = f.keepTogether(ctx, all)
+	f.dir.removeAll(ctx, all, f.unwritable.failed)
+	var present []Written
+	for _, c := range all {
+		if c.Kind == tree.File && f.dir.has(ctx, c) {
+			present = append(present, Written{f.dir.placed[c.SHA256], &c.Source.Artifact})
+		} else if c.Kind == tree.File {
+			needed = append(needed, c)
 		}
 	}
 	f.dir.written = present

@@ -68,7 +68,7 @@ func chainOf(ctx context.Context, service entropy.Service, spec *entropy.JobSpec
 		if err != nil || !shipped.SameDirectory(spec, &up.Spec) {
 			continue
 		}
-		jobs, err := members(ctx, service, up)
+		jobs, _, err := members(ctx, service, up)
 		if err != nil {
 			return nil, err
 		}

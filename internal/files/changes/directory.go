@@ -56,6 +56,8 @@ type Directory struct {
 	sent    int64           // like submitted, but by this host's clock; 0 if unknown
 	shipped map[string]bool // the paths in the job's project, if sent is known
 
+	listed  map[string]string // the versions in this fetch, by path
+	retired map[string]bool   // see retire
 	written []Written
 	placed  map[string]string // a path for each hash that has arrived
 
@@ -82,7 +84,8 @@ func OpenDirectory(dir string) (*Directory, error) {
 
 func openExisting(dir string) (*Directory, error) {
 	root, err := os.OpenRoot(dir)
-	return &Directory{root: root, record: readRecord(dir), placed: map[string]string{}, dirs: map[string]bool{}, spellings: map[string][]string{}}, err
+	return &Directory{root: root, record: readRecord(dir), placed: map[string]string{}, dirs: map[string]bool{}, spellings: map[string][]string{},
+		listed: map[string]string{}, retired: map[string]bool{}}, err
 }
 
 // Close saves the record. An error deserves only a warning.
@@ -146,6 +149,12 @@ func (d *Directory) undone(ctx context.Context, c *change) bool {
 	return !f.stale && f.version == versionOf(&c.Entry) && f.ended == c.At.UnixMilli() && d.version(ctx, c.Path) != f.version
 }
 
+// outdated reports whether a later job has deleted the path of a change.
+func (d *Directory) outdated(c *change) bool {
+	f := d.record.latest[c.Path]
+	return f.version == deleted && f.ended > c.At.UnixMilli() && !f.stale
+}
+
 // maxAsides limits the directories that one job's conflicting files can take.
 const maxAsides = 100
 
@@ -156,9 +165,7 @@ func (d *Directory) choose(ctx context.Context, c *change) (name, local string, 
 	}
 	local = d.version(ctx, c.Path)
 	d.record.adopt(c.Path, local)
-	f := d.record.latest[c.Path]
-	outdated := f.version == deleted && f.ended > c.At.UnixMilli() && !f.stale
-	if local == absent && !outdated || local == versionOf(&c.Entry) || local != absent && d.unedited(c, local) {
+	if local == absent && !d.outdated(c) || local == versionOf(&c.Entry) || local != absent && d.unedited(c, local) {
 		return c.Path, local, nil
 	}
 	return d.chooseAside(ctx, c.Owner(), c.Path, versionOf(&c.Entry))
@@ -289,6 +296,8 @@ func (d *Directory) keepReplaced(ctx context.Context, c *change, local string) e
 		return d.moveAside(ctx, c.Owner()+".before", c.Path, local, &d.unseen)
 	case f.version != local:
 		return d.moveAside(ctx, c.Owner()+".before", c.Path, local, &d.saved)
+	case f.failed && !c.startedFrom(local):
+		return cmp.Or(d.moveAside(ctx, f.owner, c.Path, local, &d.moved), d.retire(ctx, f))
 	case f.from != "" && c.startedFrom(local) && (f.failed || !c.Failed):
 		if command := d.recovery(ctx, c.Path, f); command != "" {
 			if !slices.Contains(d.recoverable, command) {
@@ -318,12 +327,12 @@ func (d *Directory) moveAside(ctx context.Context, owner, name, version string, 
 // ignoreAll is the .gitignore of a job's folder, whose files must be neither shipped nor committed.
 const ignoreAll = "*\n"
 
-// makeDir creates a directory that a job made, unless something has its name.
-func (d *Directory) makeDir(ctx context.Context, name string) error {
-	if d.version(ctx, name) != absent {
+// makeDir creates a directory that a job made, unless something has its name or a later job has deleted it.
+func (d *Directory) makeDir(ctx context.Context, c *change) error {
+	if d.version(ctx, c.Path) != absent || d.outdated(c) {
 		return nil
 	}
-	return d.root.MkdirAll(name, 0o755)
+	return d.root.MkdirAll(c.Path, 0o755)
 }
 
 // makeParent creates the directories above a path. If those are a job's folder, it also makes Git ignore it.

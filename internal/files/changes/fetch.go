@@ -48,6 +48,7 @@ type fetcher struct {
 	alike   []*change // files that the job rewrote with the content that is here
 	written []Written
 	refused []string // entries that are not allowed
+	apart   []string // see keepTogether
 	undone  []string // files of earlier jobs that the user has fetched, and then changed or deleted
 }
 
@@ -282,12 +283,13 @@ func (f *fetcher) plan(ctx context.Context, all []*change, keepUndone bool) (nee
 		}
 		return f.unwritable.refuses(&c.Entry)
 	})
+	all = f.keepTogether(ctx, all)
 	f.dir.removeAll(ctx, all, f.unwritable.failed)
 	for _, c := range all {
 		switch {
 		case c.Kind == shipped.Gone:
 		case c.Kind == tree.Dir:
-			f.unwritable.failed(c.Path, f.dir.makeDir(ctx, c.Path))
+			f.unwritable.failed(c.Path, f.dir.makeDir(ctx, c))
 		case keepUndone && f.dir.undone(ctx, c) && !f.askedWrote(c):
 			f.undone = append(f.undone, c.Path+" (job "+c.Job()+")")
 		case f.dir.rewrittenAlike(ctx, c) && f.dir.has(ctx, c):
@@ -347,8 +349,9 @@ func (f *fetcher) summarize() {
 		f.Notef("warning: %s", text)
 	}
 	list("warning: job %s did not succeed, so its files may be incomplete", f.failed)
+	list("warning: some of those files have changed here since, so the job's versions are in %s, and are not mixed with yours", f.apart)
 	list("warning: files from before a crash or a power cut may be half written, so they are in %s", f.lost)
-	list("job %s had several attempts; each file is from the last one that wrote it", f.repeated)
+	list("the files that only earlier attempts wrote are in %s", f.earlier)
 	if f.Brief {
 		f.listRoutine("replaced %s", f.dir.rewritten)
 	} else {

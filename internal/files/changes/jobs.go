@@ -18,25 +18,27 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// members returns j or, for an array, the latest run of each member.
-func members(ctx context.Context, service entropy.Service, j *entropy.Job) ([]*entropy.Job, error) {
+// members returns j or, for an array, the latest run of each member, and their indexes.
+func members(ctx context.Context, service entropy.Service, j *entropy.Job) (jobs []*entropy.Job, indexes []int, err error) {
 	if j.Array == nil {
-		return []*entropy.Job{j}, nil
+		return []*entropy.Job{j}, nil, nil
 	}
-	jobs, err := reruns.Members(ctx, service, j.ID)
+	jobs, err = reruns.Members(ctx, service, j.ID)
 	if err = cmp.Or(err, reruns.CheckLatest(ctx, j, jobs)); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
+	indexes = make([]int, len(jobs))
 	err = tree.Parallel(ctx, len(jobs), download.Concurrency, func(ctx context.Context, i int) (err error) {
-		if m := jobs[i]; m.Attempt > 1 || m.Attempt > 0 && m.State != entropy.Succeeded { // a listing omits the history of attempts
+		m := jobs[i] // a listing omits the history of attempts, and shows a retry as a member even if its record does not
+		if indexes[i] = m.Spec.Array.Index; m.Attempt > 1 || m.Attempt > 0 && m.State != entropy.Succeeded || m.Spec.RetryOf != "" {
 			jobs[i], err = service.Job(ctx, m.ID)
 		}
 		return err
 	})
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return jobs, nil
+	return jobs, indexes, nil
 }
 
 // ref returns the shortest way to name a job on the command line.
@@ -137,7 +139,7 @@ func WaitsForRoom(ctx context.Context, service entropy.Service, id entropy.JobID
 	if err != nil || !j.State.Terminal() {
 		return false, err
 	}
-	jobs, err := members(ctx, service, j)
+	jobs, _, err := members(ctx, service, j)
 	for i := 0; i < len(jobs) && err == nil; i++ {
 		if len(Senders(jobs[i])) > 0 { // a listing does not say why
 			if j, err = service.Job(ctx, jobs[i].ID); err == nil && delayed(j) != nil {

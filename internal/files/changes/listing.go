@@ -41,16 +41,17 @@ type listing struct {
 	of        map[*shipped.Entry]*change
 	artifacts []*change
 
-	ownDir                      string       // set if the files go to the directory of a batch or --here job
-	omitted                     bool         // a brief fetch has left out artifacts
-	stored                      *entropy.Job // the first job whose changes were read
-	inPlace                     bool         // some job ran in the user's directory
-	conflicts, failed, repeated []string
-	lost                        []string // the folders of recovered files
-	warned                      []string // the workers' warnings that were printed
-	missing                     error    // the first reason why the fetch is incomplete
-	lacks                       []error  // all that lack has recorded
-	partial                     error    // see CheckSucceeded
+	ownDir            string       // set if the files go to the directory of a batch or --here job
+	omitted           bool         // a brief fetch has left out artifacts
+	stored            *entropy.Job // the first job whose changes were read
+	inPlace           bool         // some job ran in the user's directory
+	conflicts, failed []string
+	earlier           []string // the folders of earlier attempts' files
+	lost              []string // the folders of recovered files
+	warned            []string // the workers' warnings that were printed
+	missing           error    // the first reason why the fetch is incomplete
+	lacks             []error  // all that lack has recorded
+	partial           error    // see CheckSucceeded
 }
 
 const maxConflicts = 8
@@ -113,7 +114,7 @@ func notEnded(j *entropy.Job) error {
 
 // add lists the changes of a job, or of an array's members. If asked is true, it also lists their artifacts.
 func (l *listing) add(ctx context.Context, j *entropy.Job, asked bool) error {
-	jobs, err := members(ctx, l.service, j)
+	jobs, indexes, err := members(ctx, l.service, j)
 	if err != nil {
 		return err
 	}
@@ -141,7 +142,7 @@ func (l *listing) add(ctx context.Context, j *entropy.Job, asked bool) error {
 		if j.Array == nil {
 			l.addArtifacts(m, "")
 		} else {
-			l.addArtifacts(m, strconv.Itoa(m.Spec.Array.Index))
+			l.addArtifacts(m, strconv.Itoa(indexes[i]))
 		}
 		return nil
 	})
@@ -163,8 +164,8 @@ func (l *listing) loadStates(ctx context.Context, j *entropy.Job) {
 	}
 }
 
-// addJob lists the changes of a finished job's attempts. As in a local rerun, a later attempt's file wins. The files of a
-// failed member of an array go aside.
+// addJob lists the changes of a finished job's attempts. The files of a failed member
+// of an array go aside.
 func (l *listing) addJob(ctx context.Context, j *entropy.Job, failedMember bool) error {
 	if shipped.RanInPlace(j) {
 		l.inPlace = true
@@ -173,10 +174,8 @@ func (l *listing) addJob(ctx context.Context, j *entropy.Job, failedMember bool)
 	if l.lack(cmp.Or(j.CheckFiles(), CheckArrived(j))); j.FilesDeletedAt != nil {
 		return nil
 	}
-	if t := j.LastAttempt(); !shipped.Continues(&j.Spec) && t != nil && len(j.Deliveries()) > len(t.Deliveries) {
-		if l.repeated = append(l.repeated, shipped.Name(j)); j.Attempt > len(j.Attempts) {
-			l.Notef("warning: job %s keeps only the changes of its last %d attempts", shipped.Name(j), len(j.Attempts))
-		}
+	if !shipped.Continues(&j.Spec) && j.Attempt > len(j.Attempts) && len(j.Deliveries()) > 0 {
+		l.Notef("warning: job %s keeps only the changes of its last %d attempts", shipped.Name(j), len(j.Attempts))
 	}
 	if err := l.addAttempts(ctx, j, failedMember); err != nil || !shipped.Continues(&j.Spec) {
 		return err
@@ -197,9 +196,11 @@ func current(j *entropy.Job) []entropy.Attempt {
 	return j.Attempts
 }
 
-// addAttempts lists the changes and the recovered files of the attempts that have ended.
+// addAttempts lists the changes and the recovered files of the attempts that have ended. Each path comes from the last one
+// that wrote it. The other files of an earlier attempt go aside, unless the job is made to continue its work.
 func (l *listing) addAttempts(ctx context.Context, j *entropy.Job, failedMember bool) error {
 	writer, name := map[string]int{}, shipped.Name(j) // writer has the last attempt that wrote each path
+	last, continues := 0, shipped.Continues(&j.Spec) || j.Spec.Actor || j.Spec.Checkpoint != nil
 	for _, t := range slices.Backward(current(j)) {
 		if t.EndedAt == nil {
 			continue
@@ -207,6 +208,9 @@ func (l *listing) addAttempts(ctx context.Context, j *entropy.Job, failedMember 
 		states, err := l.readAttempt(ctx, j, &t)
 		if err != nil {
 			return err
+		}
+		if t.Usage != nil || len(states) > 0 {
+			last = max(last, t.Number)
 		}
 		for _, s := range states {
 			s.Entries = slices.DeleteFunc(s.Entries, func(e shipped.Entry) bool {
@@ -216,7 +220,9 @@ func (l *listing) addAttempts(ctx context.Context, j *entropy.Job, failedMember 
 			unfinished := func(e shipped.Entry) bool {
 				return e.Failed && e.Job() == name && e.Kind != tree.Dir && e.Kind != shipped.Gone
 			}
-			if failedMember {
+			if t.Number < last && !continues {
+				l.earlier = append(l.earlier, moveToAttempt(&s, j, &t, "")...)
+			} else if failedMember {
 				s.SetFailedAside(j)
 			} else if slices.ContainsFunc(s.Entries, unfinished) && !slices.Contains(l.failed, name) {
 				l.failed = append(l.failed, name)
@@ -228,7 +234,7 @@ func (l *listing) addAttempts(ctx context.Context, j *entropy.Job, failedMember 
 }
 
 // readAttempt returns the states that an attempt's nodes saved, and prints its warnings.
-func (l *listing) readAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attempt) (states []shipped.State, _ error) {
+func (l *listing) readAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attempt) (states []shipped.State, err error) {
 	for _, note := range t.Notes { // an attached client has seen them in the job's output
 		if j.Spec.Console == nil && reasons.Warning.In(note) && len(l.warned) < maxConflicts && !slices.Contains(l.warned, note) {
 			l.warned = append(l.warned, note)
@@ -237,9 +243,10 @@ func (l *listing) readAttempt(ctx context.Context, j *entropy.Job, t *entropy.At
 	}
 	if shipped.InArtifacts(j, t) {
 		l.stored = cmp.Or(l.stored, j)
-		return shipped.ReadArtifacts(j, t, l.reader(ctx))
-	}
-	if j.Spec.Project != nil && t.StartedAt != nil && t.Usage == nil && len(t.Deliveries)+len(shipped.LostCopies(j, t)) == 0 {
+		if states, err = shipped.ReadArtifacts(j, t, l.reader(ctx)); err != nil {
+			return nil, err
+		}
+	} else if j.Spec.Project != nil && t.StartedAt != nil && t.Usage == nil && len(t.Deliveries)+len(shipped.LostCopies(j, t)) == 0 {
 		l.Notef("warning: %s", shipped.Unsaved(j, t))
 	}
 	for _, d := range t.Deliveries {

@@ -47,19 +47,27 @@ func (l *listing) addLost(ctx context.Context, j *entropy.Job) error {
 			if err != nil {
 				return err
 			}
-			s.Entries = slices.DeleteFunc(s.Entries, func(e shipped.Entry) bool { return e.Kind != tree.File || !allowed(&e) })
-			folder := fmt.Sprintf("job-%s.attempt-%d.files/", shipped.Name(j), t.Number)
+			node := ""
 			if len(t.Members) > 0 {
-				folder += fmt.Sprintf("node-%d/", t.Member(d.AssignmentID))
+				node = fmt.Sprintf("node-%d/", t.Member(d.AssignmentID))
 			}
-			for k := range s.Entries {
-				s.Entries[k].Path = folder + s.Entries[k].Path
-			}
-			if len(s.Entries) > 0 {
-				l.lost = append(l.lost, folder)
-			}
+			l.lost = append(l.lost, moveToAttempt(&s, j, t, node)...)
 			l.addState(j, t, &s)
 		}
 	}
 	return nil
+}
+
+// moveToAttempt moves a state's files to a subdirectory of their attempt's folder, and drops its other changes. It returns
+// that directory, unless there are no files.
+func moveToAttempt(s *shipped.State, j *entropy.Job, t *entropy.Attempt, below string) []string {
+	s.Entries = slices.DeleteFunc(s.Entries, func(e shipped.Entry) bool { return e.Kind != tree.File || !allowed(&e) })
+	folder := fmt.Sprintf("job-%s.attempt-%d.files/%s", shipped.Name(j), t.Number, below)
+	for k := range s.Entries {
+		s.Entries[k].Path = folder + s.Entries[k].Path
+	}
+	if len(s.Entries) == 0 {
+		return nil
+	}
+	return []string{folder}
 }

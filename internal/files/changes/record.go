@@ -129,6 +129,10 @@ func Fetched(dir string) (results []string, folders map[string]bool) {
 			folders[filepath.Dir(name)] = true
 		}
 	}
+	code, _ := fs.Glob(os.DirFS(dir), "job-[0-9]*.project") // from entropy files project
+	for _, name := range code {
+		folders[name] = true
+	}
 	d, err := openExisting(dir)
 	if err != nil {
 		return nil, folders

@@ -50,7 +50,7 @@ type Start struct {
 	Aliases   []string               // other paths at which the job saw the directory; "" is ignored
 	Built     string                 // the directory from which the setup copied generated files, or ""
 	Removed   string                 // an entry that the worker has removed, or ""
-	Live      bool                   // the job still runs, so unreadable entries are not made readable
+	Live      bool                   // the job still runs, so entries may vanish, and unreadable ones are not made readable
 	Touched   map[string]bool        // unless nil, only these paths and those below them may have changed, and Entries needs no others
 	Extra
 
@@ -101,7 +101,7 @@ func Scan(dir string, start *Start) (l List) {
 		default:
 			err = l.add(root, name, d, start)
 		}
-		if err != nil {
+		if err != nil && (!start.Live || !errors.Is(err, fs.ErrNotExist)) {
 			l.Problem = fmt.Sprintf("%.100q cannot be read", name)
 		}
 		return nil
@@ -164,7 +164,7 @@ func (l *List) countRecreated() {
 	}
 }
 
-// disposable reports whether a directory is an installed environment or a cache. CACHEDIR.TAG does not count, because
+// Disposable reports whether a directory is an installed environment or a cache. CACHEDIR.TAG does not count, because
 // build tools put it beside their results.
 func Disposable(root *os.Root, dir string) bool {
 	base := path.Base(dir)

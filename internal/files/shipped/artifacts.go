@@ -20,8 +20,12 @@ const stateDir = ".slurm-state/" // duplicated in package jobs, which cannot imp
 // InArtifacts reports whether an attempt saved its directory as artifacts.
 func InArtifacts(j *entropy.Job, t *entropy.Attempt) bool {
 	files, _ := artifactsOf(j, t)
+	if !Is(&j.Spec) || len(files) == 0 || t.EndedAt == nil || len(t.Members) > 0 && t.Members[0].End == entropy.EndLost {
+		return false
+	}
 	d := deliveryOf(t, 0)
-	return Is(&j.Spec) && len(files) > 0 && t.EndedAt != nil && d.Changes == nil && !d.Pending && (len(t.Members) == 0 || t.Members[0].End != entropy.EndLost)
+	hasState := func(a entropy.Artifact) bool { return a.Name == stateDir+string(t.AssignmentID) }
+	return d.AssignmentID == "" || !d.Pending && d.Changes == nil && slices.ContainsFunc(files, hasState)
 }
 
 func artifactsOf(j *entropy.Job, t *entropy.Attempt) (files []entropy.Artifact, attempt int) {

@@ -3,6 +3,7 @@ package undeclared
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -62,7 +63,11 @@ func Snapshot(d workspace.Dir, running *jobcopy.Running, to *os.Root, admit func
 	if err := describeLayers(&plan, nil, &start); err != nil {
 		return err
 	}
-	return jobcopy.WriteSnapshot(d.Scratch(), changes.Scan(d.Scratch(), &start).Entries, to, admit)
+	list := changes.Scan(d.Scratch(), &start)
+	if list.Problem != "" {
+		return errors.New(list.Problem)
+	}
+	return jobcopy.WriteSnapshot(d.Scratch(), list.Entries, to, admit)
 }
 
 // Discard saves an empty list for a batch or --here job, which then passes on only what it inherited.

@@ -10,7 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
-// keptFor is how long the differences of a copy are kept: longer than a job's changes, which expire after 30 days.
+// keptFor is how long the differences of a copy are kept.
 const keptFor = 60 * 24 * time.Hour
 
 // Copy identifies a shipped directory. Its differences are saved in the user's cache and not with the job, because even

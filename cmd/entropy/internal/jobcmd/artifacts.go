@@ -117,7 +117,7 @@ func listFiles(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 	}
 	list := make([]jobFiles, len(members))
 	for i, m := range members {
-		if m.State != entropy.Succeeded && m.Attempt > 0 || attempt != 0 { // job listings omit the attempt history
+		if m.State != entropy.Succeeded && m.Attempt > 0 || attempt != 0 || m.Spec.RetryOf != "" { // a listing is not the whole record
 			if m, err = service.Job(ctx, m.ID); err != nil {
 				return nil, err
 			}
@@ -128,7 +128,7 @@ func listFiles(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 		if list[i], err = artifactsOf(ctx, service, m, attempt); err != nil {
 			return nil, err
 		}
-		list[i].folder = strconv.Itoa(m.Spec.Array.Index)
+		list[i].folder = strconv.Itoa(members[i].Spec.Array.Index)
 		list[i].late = checkArrived(ctx, service, m, attempt)
 		list[i].aside = attempt == 0 && m.State != entropy.Succeeded
 	}
@@ -161,9 +161,11 @@ func listArtifacts(ctx context.Context, a *cli.App, arg string, which attemptFla
 			continue
 		}
 		for _, e := range l.files {
-			f := e.Source.Artifact
-			f.Name = path.Join(l.folder, e.Path)
-			files = append(files, f)
+			if e.Source != nil {
+				f := e.Source.Artifact
+				f.Name = path.Join(l.folder, e.Path)
+				files = append(files, f)
+			}
 		}
 	}
 	if err := lateFiles(all); err != nil {
@@ -214,6 +216,7 @@ func getArtifacts(ctx context.Context, a *cli.App, dir string, args []string, wh
 	if !slices.ContainsFunc(all, func(l jobFiles) bool { return len(l.files) > 0 }) {
 		if late == nil {
 			a.Notef("job %s has no artifacts", cli.JobRef(jobs[0]))
+			noteChanges(a, jobs[0])
 		}
 		return fetchOutcome(late)
 	}
@@ -228,6 +231,9 @@ func (l *jobFiles) placed(names []string) (files []shipped.Entry) {
 	for _, e := range l.files {
 		switch {
 		case len(names) > 0 && !slices.Contains(names, e.Path):
+		case l.folder == "":
+			files = append(files, e)
+		case e.Source == nil: // a deletion concerns the job's own directory
 		case l.aside:
 			files = append(files, e.SetAside())
 		default:
@@ -292,7 +298,7 @@ func hasArtifact(ctx context.Context, service cli.Client, jobs []*entropy.Job, n
 func checkNames(all []jobFiles, names []string) error {
 	for _, name := range names {
 		has := func(l jobFiles) bool {
-			return slices.ContainsFunc(l.files, func(e shipped.Entry) bool { return e.Path == name })
+			return slices.ContainsFunc(l.files, func(e shipped.Entry) bool { return e.Path == name && e.Source != nil })
 		}
 		if !slices.ContainsFunc(all, has) {
 			return entropy.Errorf(entropy.CodeNotFound, "%q is neither a job nor an artifact of the given jobs", name).

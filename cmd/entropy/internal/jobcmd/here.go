@@ -25,6 +25,8 @@ func noteRetriedCode(a *cli.App, j *entropy.Job, c *entropy.RetryChanges) {
 	set := &cmp.Or(c.Edit, new(entropy.SpecChange)).Set
 	switch s, ref := &j.Spec, cli.JobRef(j); {
 	case s.RetryOf == "": // a lost job was requeued
+	case s.Batch != nil && (c.Project != nil || set.Project != nil) && len(set.Inputs) == 0:
+		a.Notef("job %s gets the files that you have just sent, but runs the script as it was submitted; to run an edited one, use sbatch", ref)
 	case c.Project != nil || set.Project != nil || len(set.Inputs)+len(set.InputTrees) > 0:
 		a.Notef("job %s runs the files that you have just sent", ref)
 	case s.Batch != nil:

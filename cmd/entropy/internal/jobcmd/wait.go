@@ -235,7 +235,7 @@ func (w *waiter) end(j *entropy.Job) error {
 		return nil
 	}
 	w.bar.clear()
-	if shipped.Continues(&j.Spec) {
+	if shipped.Continues(&j.Spec) || j.Spec.Project == nil && j.State == entropy.Succeeded {
 		defer noteChanges(w.a, j)
 	}
 	if w.a.Global.Output != cli.OutputText {
