@@ -61,10 +61,11 @@ func TestJourneys(t *testing.T) {
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){"await": awaitCommand, "capture": capture, "follow": follow, "release": release, "port": freePort,
 			"program": requireProgram, "gate": gate, "typed": typed, "quick": readBySetup, "subject": readBySetup},
 		Condition: func(name string) (bool, error) {
-			if name != "race" {
+			holds, known := map[string]bool{"race": testenv.Race, "soak": testenv.TierSoak.Runs()}[name]
+			if !known {
 				return false, fmt.Errorf("unknown condition %q", name)
 			}
-			return testenv.Race, nil
+			return holds, nil
 		},
 		Setup: func(env *testscript.Env) error {
 			bin := filepath.Join(env.WorkDir, "bin")

@@ -29,12 +29,15 @@ func (l Layer) Files() string { return string(l) + lowerDir + "/" + scratchDir }
 func (l Layer) ManifestFile() string { return string(l) + "/manifest" }
 
 // Manifest reads and parses the tree's manifest.
-func (l Layer) Manifest() (*tree.Manifest, error) {
+func (l Layer) Manifest() (*tree.Manifest, error) { return l.Some(nil) }
+
+// Some is like Manifest, for some of the entries; see [tree.ParseSome].
+func (l Layer) Some(wanted func(path string) bool) (*tree.Manifest, error) {
 	text, err := os.ReadFile(l.ManifestFile())
 	if err != nil {
 		return nil, err
 	}
-	return tree.Parse(text)
+	return tree.ParseSome(text, wanted)
 }
 
 // Plan lists the cache entries that a workspace uses. The agent saves it in the workspace, where the supervisor reads

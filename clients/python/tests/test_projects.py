@@ -10,7 +10,7 @@ from unittest import mock
 
 from fabric import PATIENCE, PROGRAM, Fabric
 
-from entropy_fabric import Client, InvalidRequest, Job, trees
+from entropy_fabric import Client, InvalidRequest, trees
 
 lab: Fabric
 client: Client

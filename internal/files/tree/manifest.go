@@ -117,7 +117,11 @@ func Read(r io.Reader, sum string) (*Manifest, error) {
 }
 
 // Parse decodes and validates a manifest from an untrusted source. Its errors have CodeInvalid.
-func Parse(b []byte) (*Manifest, error) {
+func Parse(b []byte) (*Manifest, error) { return ParseSome(b, nil) }
+
+// ParseSome is like [Parse] for a manifest that is known to be valid. Unless wanted is nil, it returns only the entries whose
+// paths that accepts, which is much faster.
+func ParseSome(b []byte, wanted func(path string) bool) (*Manifest, error) {
 	text, ok := strings.CutPrefix(string(b), header)
 	lines := strings.Count(text, "\n")
 	switch {
@@ -127,10 +131,15 @@ func Parse(b []byte) (*Manifest, error) {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "the manifest is too large: a tree has at most %d entries, listed in %d bytes",
 			jobs.MaxTreeEntries, MaxManifest)
 	}
-	p := parser{Manifest: &Manifest{Entries: make([]Entry, 0, lines)}, kinds: make(map[string]byte, lines)}
+	if wanted != nil {
+		lines = 0
+	}
+	p := parser{Manifest: &Manifest{Entries: make([]Entry, 0, lines)}, kinds: make(map[string]byte, lines), partial: wanted != nil}
 	n := 1
 	for line := range strings.Lines(text) {
-		n++
+		if n++; wanted != nil && line[0] != 'b' && !wanted(pathOf(line)) {
+			continue
+		}
 		if err := p.addLine(line); err != nil {
 			return nil, entropy.Errorf(entropy.CodeInvalid, "invalid tree: line %d of its manifest: %v", n, err)
 		}
@@ -138,9 +147,20 @@ func Parse(b []byte) (*Manifest, error) {
 	return p.Manifest, nil
 }
 
+// pathOf returns the path in the line of an entry.
+func pathOf(line string) string {
+	kind, rest, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
+	for i := 0; kind == string(File) && i < 5; i++ {
+		_, rest, _ = strings.Cut(rest, " ")
+	}
+	rest, _, _ = strings.Cut(rest, "\x00")
+	return rest
+}
+
 type parser struct {
 	*Manifest
-	kinds map[string]byte // by path
+	kinds   map[string]byte // by path
+	partial bool            // parents may be left out
 }
 
 var errSyntax = errors.New("syntax error")
@@ -209,7 +229,7 @@ func (p *parser) addEntry(e *Entry) error {
 		return fmt.Errorf("%.80q is not a path inside the tree", e.Path)
 	case p.kinds[e.Path] != 0:
 		return fmt.Errorf("%.80q is listed twice", e.Path)
-	case slash >= 0 && p.kinds[e.Path[:slash]] != Dir:
+	case slash >= 0 && p.kinds[e.Path[:slash]] != Dir && !p.partial:
 		return fmt.Errorf("the parent of %.80q is not a directory of the tree", e.Path)
 	case len(p.Entries) == jobs.MaxTreeEntries:
 		return fmt.Errorf("a tree has at most %d entries", jobs.MaxTreeEntries)

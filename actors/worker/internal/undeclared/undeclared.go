@@ -138,15 +138,12 @@ func describeLayers(plan *workspace.Plan, inputs []entropy.Input, start *changes
 		}
 	}
 	for _, layer := range slices.Backward(plan.Layers()) {
-		m, err := layer.Manifest()
+		m, err := layer.Some(start.MayDiffer)
 		if err != nil {
 			return err
 		}
 		for i := range m.Entries {
 			e := &m.Entries[i]
-			if !start.MayDiffer(e.Path) {
-				continue
-			}
 			if given[e.Path] = e; layer != plan.Project {
 				continue
 			}
