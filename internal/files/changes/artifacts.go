@@ -118,11 +118,11 @@ func Place(ctx context.Context, service entropy.Service, dir string, jobs []*ent
 			case !filepath.IsLocal(e.Path):
 				f.lack(entropy.Errorf(entropy.CodeInvalid, "artifact %q would be written outside the output directory", e.Path))
 			default:
-				all, f.asked[shipped.Name(j)] = append(all, &change{Entry: e, from: j}), true
+				all, f.left[e.Path] = append(all, &change{Entry: e, from: j, project: j.SpecOf(j.LastAttempt()).Project}), versionOf(&e)
 			}
 		}
 	}
-	all = f.keepTogether(ctx, all)
+	all = f.pairCompanions(ctx, all, func(*change) bool { return false })
 	f.dir.removeAll(ctx, all, f.unwritable.failed)
 	var present []Written
 	for _, c := range all {

@@ -56,8 +56,6 @@ type Directory struct {
 	sent    int64           // like submitted, but by this host's clock; 0 if unknown
 	shipped map[string]bool // the paths in the job's project, if sent is known
 
-	listed  map[string]string // the versions in this fetch, by path
-	retired map[string]bool   // see retire
 	written []Written
 	placed  map[string]string // a path for each hash that has arrived
 
@@ -84,8 +82,7 @@ func OpenDirectory(dir string) (*Directory, error) {
 
 func openExisting(dir string) (*Directory, error) {
 	root, err := os.OpenRoot(dir)
-	return &Directory{root: root, record: readRecord(dir), placed: map[string]string{}, dirs: map[string]bool{}, spellings: map[string][]string{},
-		listed: map[string]string{}, retired: map[string]bool{}}, err
+	return &Directory{root: root, record: readRecord(dir), placed: map[string]string{}, dirs: map[string]bool{}, spellings: map[string][]string{}}, err
 }
 
 // Close saves the record. An error deserves only a warning.
@@ -296,8 +293,6 @@ func (d *Directory) keepReplaced(ctx context.Context, c *change, local string) e
 		return d.moveAside(ctx, c.Owner()+".before", c.Path, local, &d.unseen)
 	case f.version != local:
 		return d.moveAside(ctx, c.Owner()+".before", c.Path, local, &d.saved)
-	case f.failed && !c.startedFrom(local):
-		return cmp.Or(d.moveAside(ctx, f.owner, c.Path, local, &d.moved), d.retire(ctx, f))
 	case f.from != "" && c.startedFrom(local) && (f.failed || !c.Failed):
 		if command := d.recovery(ctx, c.Path, f); command != "" {
 			if !slices.Contains(d.recoverable, command) {

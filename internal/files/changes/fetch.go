@@ -48,7 +48,7 @@ type fetcher struct {
 	alike   []*change // files that the job rewrote with the content that is here
 	written []Written
 	refused []string // entries that are not allowed
-	apart   []string // see keepTogether
+	apart   []string // see pairCompanions
 	undone  []string // files of earlier jobs that the user has fetched, and then changed or deleted
 }
 
@@ -274,7 +274,7 @@ func IsOwnJob(ctx context.Context, service entropy.Service, j *entropy.Job) (boo
 }
 
 // plan applies the deletions, creates the directories, and returns the other changes that have not arrived. If keepUndone
-// is true, it leaves out the files of earlier jobs that the user has changed or deleted since fetching them.
+// is true, it leaves out the files of earlier or unsuccessful jobs that the user has changed or deleted since fetching them.
 func (f *fetcher) plan(ctx context.Context, all []*change, keepUndone bool) (needed []*change) {
 	all = slices.DeleteFunc(all, func(c *change) bool {
 		if !allowed(&c.Entry) {
@@ -283,14 +283,15 @@ func (f *fetcher) plan(ctx context.Context, all []*change, keepUndone bool) (nee
 		}
 		return f.unwritable.refuses(&c.Entry)
 	})
-	all = f.keepTogether(ctx, all)
+	undone := func(c *change) bool { return keepUndone && f.dir.undone(ctx, c) && (c.Failed || !f.askedWrote(c)) }
+	all = f.pairCompanions(ctx, all, undone)
 	f.dir.removeAll(ctx, all, f.unwritable.failed)
 	for _, c := range all {
 		switch {
 		case c.Kind == shipped.Gone:
 		case c.Kind == tree.Dir:
 			f.unwritable.failed(c.Path, f.dir.makeDir(ctx, c))
-		case keepUndone && f.dir.undone(ctx, c) && !f.askedWrote(c):
+		case undone(c):
 			f.undone = append(f.undone, c.Path+" (job "+c.Job()+")")
 		case f.dir.rewrittenAlike(ctx, c) && f.dir.has(ctx, c):
 			f.alike = append(f.alike, c)
@@ -349,7 +350,7 @@ func (f *fetcher) summarize() {
 		f.Notef("warning: %s", text)
 	}
 	list("warning: job %s did not succeed, so its files may be incomplete", f.failed)
-	list("warning: some of those files have changed here since, so the job's versions are in %s, and are not mixed with yours", f.apart)
+	list("warning: these logs belong to another version of their database than yours, so they are set aside: %s", f.apart)
 	list("warning: files from before a crash or a power cut may be half written, so they are in %s", f.lost)
 	list("the files that only earlier attempts wrote are in %s", f.earlier)
 	if f.Brief {
@@ -361,7 +362,7 @@ func (f *fetcher) summarize() {
 	f.listRoutine("previous results: %s", f.dir.recoverable)
 	f.listRoutine("kept your earlier versions as %s", f.dir.saved)
 	list("warning: the job created files that you had but did not ship; your versions have moved to %s", f.dir.unseen)
-	list("changed or deleted since an earlier fetch, and not fetched again: %s; to get a file back, fetch the job that wrote it", f.undone)
+	list("changed or deleted since an earlier fetch, and not fetched again: %s; to get them back, fetch into another directory with -O", f.undone)
 	f.listRoutine("moved what the job deleted to %s", f.dir.removed)
 	list("warning: the job deleted %s; your versions differ from those that it had, so they stay", f.dir.spared)
 	list("warning: files that you or another job changed were kept; this job's versions are %s; "+

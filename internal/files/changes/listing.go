@@ -40,6 +40,7 @@ type listing struct {
 	writes    shipped.Writes
 	of        map[*shipped.Entry]*change
 	artifacts []*change
+	left      map[string]string // the versions in the combined directory; see changes
 
 	ownDir            string       // set if the files go to the directory of a batch or --here job
 	omitted           bool         // a brief fetch has left out artifacts
@@ -58,7 +59,7 @@ const maxConflicts = 8
 
 func newListing(service entropy.Service, o Observer) *listing {
 	return &listing{Observer: o, remote: newRemote(service, o.Patience), added: map[entropy.JobID]bool{}, asked: map[string]bool{},
-		of: map[*shipped.Entry]*change{}}
+		of: map[*shipped.Entry]*change{}, left: map[string]string{}}
 }
 
 // changes returns the entries of the combined directory in the order in which they are stored, followed by the artifacts.
@@ -69,7 +70,13 @@ func (l *listing) changes() (all []*change, contested []shipped.Entry) {
 		c.Entry, all = e, append(all, &c)
 	})
 	slices.SortStableFunc(all, func(a, b *change) int { return a.index - b.index })
-	return append(all, l.artifacts...), contested
+	all = append(all, l.artifacts...)
+	for _, c := range slices.Backward(all) {
+		if l.left[c.Path] = versionOf(&c.Entry); c.Contested() {
+			l.left[c.Path] = untouchable
+		}
+	}
+	return all, contested
 }
 
 // wrote reports whether the jobs have, or have replaced, a version of a path.

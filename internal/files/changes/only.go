@@ -7,11 +7,10 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
-	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
-// selected returns the changes and the contested paths that Observer.Only selects, with the deletions of the names that
-// begin with a selected one. It also returns an error for a pattern that selects nothing.
+// selected returns the changes and the contested paths that Observer.Only selects, with their companions. It also
+// returns an error for a pattern that selects nothing.
 func (l *listing) selected() (all []*change, contested []shipped.Entry, err error) {
 	if all, contested = l.changes(); len(l.Only) == 0 {
 		return all, contested, nil
@@ -31,17 +30,7 @@ func (l *listing) selected() (all []*change, contested []shipped.Entry, err erro
 		}
 		return skip
 	}
-	files := map[string]bool{}
-	for _, c := range all {
-		files[c.Path] = c.Kind == tree.File && !skips(c.Path)
-	}
-	companion := func(name string) bool { // such as the log of a database
-		for len(name) > 0 && !files[name] {
-			name = name[:len(name)-1]
-		}
-		return name != ""
-	}
-	all = slices.DeleteFunc(all, func(c *change) bool { return skips(c.Path) && (c.Kind != shipped.Gone || !companion(c.Path)) })
+	all = slices.DeleteFunc(all, func(c *change) bool { return skips(c.Path) && skips(principalOf(c.Path)) })
 	if i := slices.Index(used, false); i >= 0 {
 		err = entropy.Errorf(entropy.CodeNotFound, "none of the job's files matches %q", l.Only[i]).WithHint("list them with entropy fetch --list")
 	}

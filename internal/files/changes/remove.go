@@ -12,9 +12,10 @@ import (
 // removeAll clears the paths that the jobs deleted, gave another type or contested. It works from the innermost outward,
 // and passes each outcome to failed.
 func (d *Directory) removeAll(ctx context.Context, all []*change, failed func(name string, err error)) {
+	versions := map[string]string{}
 	var clearing []*change
 	for _, c := range all {
-		d.listed[c.Path] = versionOf(&c.Entry)
+		versions[c.Path] = c.SHA256
 		if c.Kind == shipped.Gone || c.Kind == tree.Dir && len(c.Replaces) > 0 || c.startedFrom(string(tree.Dir)) {
 			clearing = append(clearing, c)
 		}
@@ -22,7 +23,7 @@ func (d *Directory) removeAll(ctx context.Context, all []*change, failed func(na
 	slices.SortFunc(clearing, func(a, b *change) int { return strings.Compare(b.Path, a.Path) })
 	for _, c := range clearing {
 		if c.Contested() {
-			failed(c.Path, d.withdraw(ctx, c.Path))
+			failed(c.Path, d.withdraw(ctx, c.Path, versions))
 		} else {
 			failed(c.Path, d.remove(ctx, c))
 		}
@@ -58,12 +59,12 @@ func (d *Directory) remove(ctx context.Context, c *change) (err error) {
 	return err
 }
 
-// withdraw sets the file at a contested path aside, if an earlier fetch has put one of the rivals there, or the file of an
-// unsuccessful run. A version that the user has adopted stays.
-func (d *Directory) withdraw(ctx context.Context, name string) error {
+// withdraw sets the file at a contested path aside, if an earlier fetch has put one of the rivals there. A version that the
+// user has adopted stays. The map has the hashes of the fetch's files.
+func (d *Directory) withdraw(ctx context.Context, name string, versions map[string]string) error {
 	f := d.record.latest[name]
 	_, adopted := d.record.aside[[2]string{name, f.version}]
-	if adopted || f.version == absent || !f.failed && d.listed[f.owner+".files/"+name] != f.version || d.version(ctx, name) != f.version {
+	if adopted || f.version == absent || versions[f.owner+".files/"+name] != f.version || d.version(ctx, name) != f.version {
 		return nil
 	}
 	return d.moveAside(ctx, f.owner, name, f.version, &d.moved)
