@@ -30,7 +30,6 @@ var notFollowed = map[string]string{
 	"logout":          "is advice of entropy service, which needs systemd",
 	"prune":           "needs the system clock to jump",
 	"retention":       "names only its --help, when the disk is nearly full",
-	"retention set":   "needs a full disk",
 	"rules reset":     "needs a rule whose actions were judged harmful over hours of events",
 	"service":         "is named as a subject, not as advice",
 	"service install": "needs systemd; the TestUnits tests of deploy run it",
