@@ -16,14 +16,14 @@ jobs:
     # The tests use Debian 12's versions of Slurm, ClickHouse and Chromium. They need root with mounts, namespaces and
     # cgroups. The volumes allow overlay mounts, which cannot be stacked on the container's own.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init --cgroupns host --shm-size 2g
       volumes: [/tmp, /var/tmp]
     steps:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0} # the previous release is built from the history
       - uses: actions/setup-node@v6
-        with: {node-version: 20}
+        with: {node-version: 26}
       - uses: mamba-org/setup-micromamba@v2
         with: {init-shell: none}
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"

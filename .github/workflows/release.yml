@@ -18,7 +18,7 @@ jobs:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0}
       - uses: actions/setup-go@v6
-        with: {go-version: 1.26.x, check-latest: true} # go.mod names the oldest release, which lacks security fixes
+        with: {go-version: 1.27.x, check-latest: true} # go.mod names the oldest release, which lacks security fixes
       - run: go run golang.org/x/vuln/cmd/govulncheck@latest ./cmd/entropy
       - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross
       - run: make release VERSION=${{ github.ref_name }}

@@ -4,9 +4,9 @@
 # pinned_version TOOL prints the version to install.
 pinned_version() {
 	case $1 in
-	golangci-lint) echo 2.12.2 ;;
+	golangci-lint) echo 2.16.0 ;;
 	mypy) echo 2.3.0 ;;
-	oxlint) echo 1.99.0 ;;
+	oxlint) echo 1.101.0 ;;
 	ruff) echo 0.16.9 ;;
 	shellcheck) echo 0.11.0 ;;
 	esac
@@ -46,7 +46,7 @@ install_tool() {
 		from_conda_forge "$@" || from_go_source "$@"
 		;;
 	oxlint)
-		needs="npm and Node.js 20.19 or later"
+		needs="npm and Node.js 26 or later"
 		from_npm "$@"
 		;;
 	*)

@@ -2,7 +2,7 @@
 // the fabric's stays small.
 module github.com/entropy-fabric/entropy/fabric/testdata/nats
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/nats-io/natscli/nats
 

@@ -1,7 +1,7 @@
 // A server for the tests, kept in a module of its own so that the fabric's stays small.
 module github.com/entropy-fabric/entropy/cluster/executor/builtin/s3/testdata/fake
 
-go 1.26.0
+go 1.27.0
 
 require github.com/johannesboyne/gofakes3 v1.4.0
 

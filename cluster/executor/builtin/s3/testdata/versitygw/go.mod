@@ -1,7 +1,7 @@
 // A server for the tests, kept in a module of its own so that the fabric's stays small.
 module github.com/entropy-fabric/entropy/cluster/executor/builtin/s3/testdata/versitygw
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/versity/versitygw/cmd/versitygw
 
