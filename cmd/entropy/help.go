@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -77,16 +78,18 @@ func sections(root *cobra.Command) []section {
 
 // setRootHelp gives root its own help page, and groups the flags of the commands that have many.
 func setRootHelp(root *cobra.Command) {
-	standard := root.HelpFunc()
-	root.SetHelpFunc(func(c *cobra.Command, args []string) {
+	root.SetHelpFunc(func(c *cobra.Command, _ []string) {
+		help := strings.TrimSpace(cmp.Or(c.Long, c.Short)) + "\n\n"
 		switch {
 		case c == root:
-			fmt.Fprint(c.OutOrStdout(), rootHelp(root))
+			help = rootHelp(root)
 		case flagGroups(c) != nil:
-			fmt.Fprint(c.OutOrStdout(), groupedHelp(c))
-		default:
-			standard(c, args)
+			help += groupedUsage(c)
+		case c.Runnable() || c.HasSubCommands():
+			help += c.UsageString()
 		}
+		const values = "[=true|false]" // pflag appends this to every switch
+		fmt.Fprint(c.OutOrStdout(), strings.ReplaceAll(help, values, strings.Repeat(" ", len(values))))
 	})
 }
 

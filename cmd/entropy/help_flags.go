@@ -49,8 +49,8 @@ func flagGroups(c *cobra.Command) []flagGroup {
 	return nil
 }
 
-// groupedHelp returns cobra's help for c, with its flags by subject.
-func groupedHelp(c *cobra.Command) string {
+// groupedUsage returns cobra's usage text for c, with its flags by subject.
+func groupedUsage(c *cobra.Command) string {
 	flags, listed := c.LocalFlags(), map[string]bool{}
 	var b strings.Builder
 	list := func(title string, names []string) {
@@ -71,5 +71,5 @@ func groupedHelp(c *cobra.Command) string {
 	var all []string
 	flags.VisitAll(func(f *pflag.Flag) { all = append(all, f.Name) })
 	list("Other", all)
-	return c.Long + "\n\n" + strings.Replace(c.UsageString(), "\nFlags:\n"+flags.FlagUsages(), b.String(), 1)
+	return strings.Replace(c.UsageString(), "\nFlags:\n"+flags.FlagUsages(), b.String(), 1)
 }

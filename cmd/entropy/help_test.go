@@ -98,7 +98,7 @@ func TestUsageLineInErrors(t *testing.T) {
 		"user xylophone":         {`unknown command "xylophone" for "entropy user"`, "entropy user COMMAND", "entropy user"},
 		"user add a -Z":          {"unknown flag: -Z", "entropy user add [flags] NAME", "entropy user add"},
 		"user add a --role":      {"--role requires a value", "entropy user add [flags] NAME", "entropy user add"},
-		"dlq ls --limit several": {`invalid value "several" for --limit: expected an integer`, "entropy dlq ls [flags]", "entropy dlq ls"},
+		"dlq ls --limit several": {`invalid value "several" for --limit: must be an integer`, "entropy dlq ls [flags]", "entropy dlq ls"},
 	} {
 		b := newBench(t)
 		code := b.run(strings.Fields(line)...)

@@ -53,11 +53,6 @@ func (r runner) run(ctx context.Context, batches []batch) error {
 	return nil
 }
 
-// oneThreadForVirtualTime starts a test binary, with one thread if its package uses virtual time. In Go 1.26, the timers of a
-// synctest bubble share one context of the race detector, which crashes if two threads run timers at once. See testdata/timers.
-// Package fabric is exempt: it runs few timers in virtual time, and whole servers on the wall clock.
-const oneThreadForVirtualTime = `sh -c '[ "${PWD##*/}" = fabric ] || ! grep -qs testing/synctest ./*.go || set -- "$@" -test.cpu=1; exec "$@"' sh`
-
 // command returns the go test command of a batch, in a process group that ends with ctx.
 func (r runner) command(ctx context.Context, b batch) *exec.Cmd {
 	// Skip vet, which make lint runs, and omit symbols and debug information, which take half the link time.
@@ -66,7 +61,7 @@ func (r runner) command(ctx context.Context, b batch) *exec.Cmd {
 	// The compiler, the simulations and short processes make much garbage and keep little.
 	env := slices.Concat(os.Environ(), r.env, b.env, []string{"GOGC=400", testenv.TierVariable + "=" + string(b.tier)})
 	if b.race {
-		args = append(args, "-race", "-exec="+oneThreadForVirtualTime)
+		args = append(args, "-race")
 		// By default, each process with the race detector sleeps for a second before it exits.
 		env = append(env, "GORACE=atexit_sleep_ms=0 log_path="+r.raceLog())
 	}

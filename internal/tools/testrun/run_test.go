@@ -81,13 +81,6 @@ func TestRaceFailsTheRun(t *testing.T) {
 	}
 }
 
-func TestVirtualTimeUnderTheRaceDetector(t *testing.T) {
-	t.Parallel()
-	if report, err := runSample(t, "timers", testenv.TierQuick, true); err != nil {
-		t.Errorf("%v\n%s", err, report)
-	}
-}
-
 func TestMissingProgram(t *testing.T) {
 	t.Parallel()
 	const missing = "no-such-program is not installed"

@@ -6,9 +6,9 @@ WHERE iif(instr(demand, '"actors":"yes"') AND json_valid(demand), (
     SELECT iif(s.spec >= '@' AND s.spec < 'A', expand(s.spec), s.spec) AS spec FROM job_spec s WHERE s.ordinal = job.ordinal)), 0);
 
 -- A batch job with a project needs level 2; see JobSpec.level. The labels stay sorted, and keep their escapes.
-UPDATE job SET demand = json_set(demand, '$.require', (
+UPDATE job SET demand = json_set(demand, '$.require', json((
   SELECT json_group_object(key, labels -> fullkey ORDER BY key)
-  FROM (SELECT json_set(demand -> 'require', '$."entropy.level"', '2') AS labels), json_each(labels)))
+  FROM (SELECT json_set(demand -> 'require', '$."entropy.level"', '2') AS labels), json_each(labels))))
 WHERE iif(instr(demand, '"entropy.batch":"yes"') AND json_valid(demand), (
   SELECT iif(json_valid(spec), spec -> 'batch' IS NOT NULL AND spec -> 'project' IS NOT NULL, 0) FROM (
     SELECT iif(s.spec >= '@' AND s.spec < 'A', expand(s.spec), s.spec) AS spec FROM job_spec s WHERE s.ordinal = job.ordinal)), 0);

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -50,30 +49,12 @@ func explain(c *cobra.Command, err error) error {
 		return fmt.Errorf("--%s requires a value", e.GetFlag().Name)
 	}
 	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
-		return fmt.Errorf("invalid value %q for --%s: %s", e.GetValue(), e.GetFlag().Name, valueProblem(e))
+		return fmt.Errorf("invalid value %q for --%s: %w", e.GetValue(), e.GetFlag().Name, e.Unwrap())
 	}
 	if args := c.Flags().Args(); len(args) > 0 && c.ValidateArgs(args) != nil {
 		return didYouMean(err, suggestForNoun(c, args[0]))
 	}
 	return err
-}
-
-// valueProblem describes a rejected flag value without the function names of strconv.
-func valueProblem(e *pflag.InvalidValueError) string {
-	n, ok := errors.AsType[*strconv.NumError](e)
-	switch {
-	case !ok:
-		return e.Unwrap().Error()
-	case errors.Is(n, strconv.ErrRange):
-		return "the number is out of range"
-	case n.Func == "ParseBool":
-		return "expected true or false"
-	case n.Func == "ParseFloat":
-		return "expected a number"
-	case n.Func == "ParseUint":
-		return "expected a non-negative integer"
-	}
-	return "expected an integer"
 }
 
 // unknownCommand returns an error if args[0] is neither one of c's subcommands nor a valid argument for c. It returns
