@@ -39,7 +39,7 @@ func fakeClient(t *testing.T, handle http.HandlerFunc) *entropy.Client {
 // workerOf returns a worker's client of the same server.
 func workerOf(t *testing.T, c *entropy.Client) *workerclient.Client {
 	t.Helper()
-	w, err := workerclient.New(workerclient.Config{ClientConfig: entropy.ClientConfig{Server: c.Server()}})
+	w, err := workerclient.New(workerclient.Config{Server: c.Server()})
 	if err != nil {
 		t.Fatal(err)
 	}

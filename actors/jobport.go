@@ -132,8 +132,8 @@ func (p *jobPort) ClaimAhead(ctx context.Context, w *jobs.Worker, r jobs.ClaimRe
 func (p *jobPort) preview(ctx context.Context, w entropy.WorkerID, marks []planner.Earmark) (ahead []jobs.Assignment) {
 	questions := make([]es.Question, len(marks))
 	for i, m := range marks {
-		questions[i] = p.s.jobs.Ask(ctx, string(m.ID), &job.Preview{Assign: jobs.Assign{AssignmentID: m.Assignment, WorkerID: w,
-			TTL: p.s.cfg.LeaseTTL, Resources: m.Resources}})
+		questions[i] = p.s.jobs.Ask(ctx, string(m.ID), &job.Preview{AssignmentID: m.Assignment, WorkerID: w,
+			TTL: p.s.cfg.LeaseTTL, Resources: m.Resources})
 	}
 	for _, q := range questions {
 		v, _ := q.Await(ctx) // any error surfaces again when the job is assigned

@@ -114,7 +114,7 @@ func (s *System) Waiting(ctx context.Context) ([]jobs.Waiting, error) {
 	blocked := min(s.graph.blocked(), scheduled)
 	add := func(n int64, state entropy.State, code, text string) {
 		if n > 0 {
-			list = append(list, jobs.Waiting{Jobs: n, State: state, Hurdle: jobs.Hurdle{Code: code, Text: text}})
+			list = append(list, jobs.Waiting{Jobs: n, State: state, Code: code, Text: text})
 		}
 	}
 	add(pending-queued, entropy.Pending, jobs.HurdleHeld, "held until released")

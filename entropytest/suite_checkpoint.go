@@ -32,7 +32,7 @@ func (s *suite) manifest(content string) (jobs.CheckpointPart, map[string][]byte
 
 func (n *node) put(a jobs.Assignment, content []byte) error {
 	return n.PutCheckpointPart(n.ctx, jobs.CheckpointUpload{JobID: a.JobID, AssignmentID: a.AssignmentID,
-		CheckpointPart: jobs.CheckpointPart{SHA256: hash(content), Size: int64(len(content))}}, bytes.NewReader(content))
+		SHA256: hash(content), Size: int64(len(content))}, bytes.NewReader(content))
 }
 
 func (n *node) commit(a jobs.Assignment, seq uint64, m jobs.CheckpointPart) (jobs.CheckpointReply, error) {
@@ -71,7 +71,7 @@ func testCheckpoints(s *suite) {
 		if len(reply.Missing) != 1 || parts[reply.Missing[0]] == nil {
 			s.Fatalf("missing %+v", reply)
 		}
-		wrong := jobs.CheckpointUpload{JobID: id, AssignmentID: a.AssignmentID, CheckpointPart: jobs.CheckpointPart{SHA256: reply.Missing[0], Size: 5}}
+		wrong := jobs.CheckpointUpload{JobID: id, AssignmentID: a.AssignmentID, SHA256: reply.Missing[0], Size: 5}
 		s.wantCode(w.PutCheckpointPart(s.ctx, wrong, strings.NewReader("wrong")), entropy.CodeInvalid)
 		s.must(w.put(a, parts[reply.Missing[0]]))
 	}

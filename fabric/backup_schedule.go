@@ -86,7 +86,7 @@ func (s *backupSchedule) step(ctx context.Context) error {
 	if !r.ScrubDue && s.untilDue(r.ScrubbedAt, s.conf.ScrubEvery) > 0 {
 		return nil
 	}
-	res, err := r.scrub(ctx, backup.ScrubConfig{Location: backup.Location{Place: s.conf.To, KeyFile: s.conf.KeyFile}, Dir: s.dir, Now: s.now})
+	res, err := r.scrub(ctx, backup.ScrubConfig{Place: s.conf.To, KeyFile: s.conf.KeyFile, Dir: s.dir, Now: s.now})
 	s.save(r)
 	switch {
 	case ctx.Err() != nil:

@@ -134,7 +134,7 @@ func TestScrubVerifiesNoBackup(t *testing.T) {
 	}
 	want := func(what string, r *backupRecord, verified bool) {
 		t.Helper()
-		_, err := r.scrub(t.Context(), backup.ScrubConfig{Location: backup.Location{Place: s.conf.To}, Now: s.now})
+		_, err := r.scrub(t.Context(), backup.ScrubConfig{Place: s.conf.To, Now: s.now})
 		if err != nil || (r.VerifiedAt != nil) != verified {
 			t.Errorf("%s: verified at %v, %v", what, r.VerifiedAt, err)
 		}

@@ -14,7 +14,6 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
-	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
@@ -46,7 +45,7 @@ func TestRestoreDrill(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.ctl.Kill()
-	if _, err := fabric.Restore(t.Context(), fabric.RestoreConfig{Location: backup.Location{Place: place}, Dir: restored}); err != nil {
+	if _, err := fabric.Restore(t.Context(), fabric.RestoreConfig{Place: place, Dir: restored}); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Rename(l.path("control"), l.path("old")); err != nil {

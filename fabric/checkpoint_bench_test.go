@@ -102,7 +102,7 @@ func runningSaver(b *testing.B) (checkpoint.Config, service.WorkerService, func(
 	check(err)
 	key, err := identity.NewWorkerKey("w")
 	check(err)
-	w, err := workerclient.New(workerclient.Config{ClientConfig: entropy.ClientConfig{Server: c.URL(), Token: join}, Key: key})
+	w, err := workerclient.New(workerclient.Config{Server: c.URL(), Token: join, Key: key})
 	check(err)
 	spec := entropy.JobSpec{Command: []string{"true"}, Checkpoint: &entropy.CheckpointPolicy{}, AckTimeout: entropy.Duration(time.Minute)}
 	sub, err := c.Service().Submit(ctx, []entropy.Submission{{Spec: spec}})

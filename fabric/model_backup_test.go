@@ -105,7 +105,7 @@ func (m *model) checkBackups() {
 		return
 	}
 	ctx := m.t.Context()
-	scrub, err := backup.Scrub(ctx, backup.ScrubConfig{Location: backup.Location{Place: m.place}})
+	scrub, err := backup.Scrub(ctx, backup.ScrubConfig{Place: m.place})
 	m.must(err)
 	listed, err := backup.Location{Place: m.place}.List(ctx)
 	m.must(err)
@@ -122,7 +122,7 @@ func (m *model) checkBackups() {
 			continue
 		}
 		dir := m.t.TempDir()
-		_, err := fabric.Restore(ctx, fabric.RestoreConfig{Location: backup.Location{Place: m.place}, Name: info.Name, Dir: dir})
+		_, err := fabric.Restore(ctx, fabric.RestoreConfig{Place: m.place, Name: info.Name, Dir: dir})
 		m.must(err)
 		func() {
 			c := m.open(dir)

@@ -185,7 +185,7 @@ func (m *tenantModel) save() {
 		m.t.Log("restore")
 		m.stop()
 		dir := m.t.TempDir()
-		_, err := fabric.Restore(m.t.Context(), fabric.RestoreConfig{Location: backup.Location{Place: place}, Name: r.Name, Dir: dir})
+		_, err := fabric.Restore(m.t.Context(), fabric.RestoreConfig{Place: place, Name: r.Name, Dir: dir})
 		m.must(err)
 		m.has, m.tokens = maps.Clone(has), maps.Clone(tokens)
 		m.reopen(dir)

@@ -82,7 +82,7 @@ func TestEveryKindIsShown(t *testing.T) {
 		c.alarmSources = append(c.alarmSources, func(context.Context) []service.Alarm { return raised })
 		*c.problems = *problems.New(problems.Config{Status: c.Service().Status, Waiting: c.system.Waiting, Alarms: c.analysis.OpenAlarms, Muted: c.analysis.Muted,
 			Workers: func(context.Context) ([]entropy.WorkerInfo, error) {
-				return []entropy.WorkerInfo{{Worker: jobs.Worker{ID: "w", State: jobs.WorkerLost, LostAt: new(time.Now())}}}, nil
+				return []entropy.WorkerInfo{{ID: "w", State: jobs.WorkerLost, LostAt: new(time.Now())}}, nil
 			}})
 	})
 	recordAlarms(t, c, "missing", alarms.Failing, alarms.Slow, alarms.Fast, alarms.Stuck, incident.Silent)

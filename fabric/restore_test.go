@@ -173,7 +173,7 @@ func TestStaleDirectoryIsRefused(t *testing.T) {
 	}
 	for _, upgrade := range []bool{true, false} {
 		dir := t.TempDir()
-		if _, err := fabric.Restore(ctx, fabric.RestoreConfig{Location: backup.Location{Place: from.Place}, Name: all[0].Name, Dir: dir}); err != nil {
+		if _, err := fabric.Restore(ctx, fabric.RestoreConfig{Place: from.Place, Name: all[0].Name, Dir: dir}); err != nil {
 			t.Fatal(err)
 		}
 		if upgrade {
@@ -241,7 +241,7 @@ func TestARestoreRefillsTheAnomalies(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg.DataDir = t.TempDir()
-	if _, err := fabric.Restore(t.Context(), fabric.RestoreConfig{Location: backup.Location{Place: place}, Dir: cfg.DataDir}); err != nil {
+	if _, err := fabric.Restore(t.Context(), fabric.RestoreConfig{Place: place, Dir: cfg.DataDir}); err != nil {
 		t.Fatal(err)
 	}
 	c, _ = runBusControl(t, cfg)

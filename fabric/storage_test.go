@@ -9,7 +9,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric"
-	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
 func TestStorageAfterPruneAndRestore(t *testing.T) {
@@ -51,7 +50,7 @@ func TestStorageAfterPruneAndRestore(t *testing.T) {
 
 	m.stop()
 	m.dir = restored
-	_, err = fabric.Restore(ctx, fabric.RestoreConfig{Location: backup.Location{Place: m.place}, Name: saved.Name, Dir: m.dir})
+	_, err = fabric.Restore(ctx, fabric.RestoreConfig{Place: m.place, Name: saved.Name, Dir: m.dir})
 	m.must(err)
 	m.start()
 	wantFull("alice")

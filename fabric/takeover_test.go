@@ -21,7 +21,7 @@ func TestOnlyAForcedTakeoverSkipsMessageNumbers(t *testing.T) {
 			return j.NumberJump()
 		}
 		before := jump()
-		if _, err := takeOver(t.Context(), dir, plane.Record{State: failover.State{Role: failover.Alone}, Cause: cause}); err != nil {
+		if _, err := takeOver(t.Context(), dir, plane.Record{Role: failover.Alone, Cause: cause}); err != nil {
 			t.Fatal(err)
 		}
 		if after := jump(); (after > before) != skips {

@@ -76,7 +76,7 @@ func dialWorker(t testing.TB, server, token, key string) *workerclient.Client {
 
 func dialSigning(t testing.TB, server, token, key string, signing ed25519.PrivateKey) *workerclient.Client {
 	t.Helper()
-	c, err := workerclient.New(workerclient.Config{ClientConfig: entropy.ClientConfig{Server: server, Token: token}, Key: key, SigningKey: signing})
+	c, err := workerclient.New(workerclient.Config{Server: server, Token: token, Key: key, SigningKey: signing})
 	if err != nil {
 		t.Fatal(err)
 	}

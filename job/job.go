@@ -104,7 +104,7 @@ func start(ctx context.Context, lab Lab, specs []Spec, options []Option) ([]*Han
 	}
 	subs := make([]entropy.Submission, len(specs))
 	for i, spec := range specs {
-		r := request{Submission: entropy.Submission{Spec: spec}}
+		r := request{Spec: spec}
 		for _, option := range options {
 			option(&r)
 		}

@@ -50,7 +50,7 @@ func (k ActorKind[S, M]) Named(name string) ActorRef[M] {
 }
 
 func kindSpec(kind string, options []Option) *Spec {
-	r := request{Submission: entropy.Submission{Spec: Spec{Handler: kind}}}
+	r := request{Spec: Spec{Handler: kind}}
 	for _, option := range options {
 		option(&r)
 	}

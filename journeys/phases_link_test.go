@@ -134,7 +134,7 @@ func (l *link) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		r.Body = &heldBody{r.Body, ctx, l, job}
 	}
 	(&httputil.ReverseProxy{
-		Director: func(r *http.Request) { r.URL.Scheme, r.URL.Host = target.Scheme, target.Host },
+		Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = target.Scheme, target.Host },
 		ModifyResponse: func(answer *http.Response) error {
 			answer.Header.Del(service.HeaderPlanes) // the worker must not learn a way around the link
 			if held {

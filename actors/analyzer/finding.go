@@ -13,12 +13,12 @@ import (
 // Finding converts d to the form used by the ledger, the bus, the rules and the API. The ID is left empty; it comes
 // from the event that records the deviation.
 func (d *Deviation) Finding() entropy.Deviation {
-	return entropy.Deviation{EntityID: d.Entity, CorrelationID: Correlation(d.Entity, d.Step, d.Case(), d.From), DeviationAttrs: analysis.DeviationAttrs{
+	return entropy.Deviation{EntityID: d.Entity, CorrelationID: Correlation(d.Entity, d.Step, d.Case(), d.From),
 		Step: d.Step, Channel: d.Channel, Direction: d.Direction, At: d.At.UTC(), Window: analysis.TimeWindow{From: d.From.UTC(), To: d.To.UTC()},
 		Bits: Finite(d.Bits), P: Finite(d.P), Limit: Finite(d.Limit), Bounded: d.Bounded, Sensitive: d.Sensitive,
 		N: Finite(d.N), Entropy: Finite(d.Entropy), BaselineEntropy: Finite(d.Normal), JSDBits: Finite(d.JSD),
 		Why: append([]string{}, d.Why...), Examples: append([]string{}, d.Cases...), Repeats: d.Repeats, Expected: Gap(d.Expected),
-		Suggested: []analysis.SuggestedAction{}, Model: analysis.EntropyModel, Size: Finite(d.Size)}}
+		Suggested: []analysis.SuggestedAction{}, Model: analysis.EntropyModel, Size: Finite(d.Size)}
 }
 
 // Case returns the ID of the case that d is about, or "" if it is not about a single case.

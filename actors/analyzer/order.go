@@ -42,7 +42,7 @@ func (a *Analyzer) Graph(kind string) (*graph.Graph, bool) {
 	leaving := map[int][]float64{}
 	for _, t := range k.model.Transitions() {
 		from, to := node(t.From), node(t.To)
-		edges = append(edges, graph.IndexedEdge{Edge: graph.Edge{Count: t.Count}, FromNode: from, ToNode: to})
+		edges = append(edges, graph.IndexedEdge{Count: t.Count, FromNode: from, ToNode: to})
 		leaving[from] = append(leaving[from], t.Count)
 		if t.From == sequence.Start {
 			cases += t.Count

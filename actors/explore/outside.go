@@ -113,7 +113,7 @@ func (w *walker) forged() {
 		cmds := []jobs.JobCommand{
 			jobs.Ack{AssignmentID: name(i), WorkerID: thief},
 			jobs.GiveBack{AssignmentID: name(i), WorkerID: thief, Cause: jobs.CauseRefused},
-			jobs.Complete{Completion: jobs.Completion{AssignmentID: name(i), Outcome: jobs.OutcomeSucceeded}, WorkerID: thief},
+			jobs.Complete{AssignmentID: name(i), Outcome: jobs.OutcomeSucceeded, WorkerID: thief},
 			jobs.Reattach{AssignmentID: name(i), WorkerID: thief, TTL: ttl},
 		}
 		for _, cmd := range cmds {

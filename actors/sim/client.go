@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 )
@@ -20,7 +19,7 @@ type client struct {
 }
 
 func (cl *client) start(w *world) {
-	cl.w, cl.link = w, link{Link: simnet.Link{Name: "client"}}
+	cl.w, cl.link = w, link{Name: "client"}
 	for i := range w.shape.jobs {
 		sub := entropy.Submission{ID: entropy.JobID("j" + strconv.Itoa(i+1)), Spec: w.drawSpec(i)}
 		at := w.between(0, w.shape.horizon*2/3)

@@ -61,7 +61,7 @@ func (h *hungChecks) run(path string, timeout time.Duration, check func() error)
 	h.paths.Store(path, nil)
 	h.count.Add(1)
 	go func() {
-		<-done
+		<-done //nolint:errcheck // the caller already got errNoAnswer
 		h.paths.Delete(path)
 		h.count.Add(-1)
 	}()

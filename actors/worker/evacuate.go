@@ -150,7 +150,7 @@ func (n *Node) advanceEvacuation(ctx context.Context, d demands) (done bool) {
 	for _, h := range held {
 		j := e.jobs[h.AssignmentID]
 		if j == nil {
-			j = &evacuee{EvacuatedJob: jobs.EvacuatedJob{JobID: h.JobID, AssignmentID: h.AssignmentID}, early: first && h.Spooled}
+			j = &evacuee{JobID: h.JobID, AssignmentID: h.AssignmentID, early: first && h.Spooled}
 			e.jobs[h.AssignmentID] = j
 		}
 		if grace := n.advanceJob(ctx, j, h, d); grace > 0 {

@@ -15,7 +15,7 @@ func TestGroupDeviations(t *testing.T) {
 		if id == "" {
 			id = "win:" + entity
 		}
-		return Deviation{EntityID: entity, CorrelationID: id, DeviationAttrs: DeviationAttrs{Step: step, Channel: channel, Direction: direction, At: at.AddDate(0, 0, days), Bits: bits}}
+		return Deviation{EntityID: entity, CorrelationID: id, Step: step, Channel: channel, Direction: direction, At: at.AddDate(0, 0, days), Bits: bits}
 	}
 	all := []Deviation{found("supplier:3", "answer", "location", "slower", "", 50, 30), found("job:1", "run", "run", "slower", "", 0, 22), found("job:1", "run", "location", "slower", "", 2, 40)}
 	for i := range 59 {
@@ -65,8 +65,8 @@ func TestALastingAlarmDoesNotHideOtherEntities(t *testing.T) {
 func TestGroupRareStepsAndFailures(t *testing.T) {
 	rare := DeviationAttrs{Step: "refund", Channel: "sequence", Direction: "rare"}
 	all := []Deviation{
-		{EntityID: "jobs:a", CorrelationID: "job/1", DeviationAttrs: DeviationAttrs{Step: "failed", Channel: "sequence", Bits: 20}},
-		{EntityID: "jobs:a", DeviationAttrs: DeviationAttrs{Step: "attempt", Channel: "outcome", Bits: 15}},
+		{EntityID: "jobs:a", CorrelationID: "job/1", Step: "failed", Channel: "sequence", Bits: 20},
+		{EntityID: "jobs:a", Step: "attempt", Channel: "outcome", Bits: 15},
 		{EntityID: "order:1", DeviationAttrs: rare}, {EntityID: "order:2", DeviationAttrs: rare},
 	}
 	all[3].At = rare.At.Add(2 * groupGap)
@@ -104,7 +104,7 @@ func TestTheOrderOfMembersDoesNotChooseTheRepresentative(t *testing.T) {
 
 func TestAnOpenRepeatRepresentsItsGroup(t *testing.T) {
 	run := func(id, entity string, bits float64, open bool) Deviation {
-		return Deviation{ID: id, EntityID: entity, Open: open, DeviationAttrs: DeviationAttrs{Step: "done", Channel: "run", Bits: bits}}
+		return Deviation{ID: id, EntityID: entity, Open: open, Step: "done", Channel: "run", Bits: bits}
 	}
 	all := []Deviation{run("replaced", "job:a", 20, false), run("other", "job:b", 12, true), run("current", "job:a", 13, true)}
 	for range all {
@@ -117,7 +117,7 @@ func TestAnOpenRepeatRepresentsItsGroup(t *testing.T) {
 
 func TestAStoppedEntityLeadsItsGroup(t *testing.T) {
 	missing := func(entity, id string, bits float64) Deviation {
-		return Deviation{EntityID: entity, CorrelationID: id, Open: true, DeviationAttrs: DeviationAttrs{Step: "s", Channel: "missing", Bits: bits}}
+		return Deviation{EntityID: entity, CorrelationID: id, Open: true, Step: "s", Channel: "missing", Bits: bits}
 	}
 	all := []Deviation{missing("supplier:a", "order:1", 30), missing("supplier:b", "order:2", 10), missing("supplier:b", "order:3", 10), missing("supplier:c", "win:c", 11)}
 	for n, want := range map[int]string{1: "supplier:a", 3: "supplier:b", 4: "supplier:c"} {
@@ -130,9 +130,9 @@ func TestAStoppedEntityLeadsItsGroup(t *testing.T) {
 func TestAnEndedAlarmHidesNoOpenOne(t *testing.T) {
 	at := time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
 	slow := Deviation{EntityID: "jobs:etl", CorrelationID: "win:", EndedAt: new(at.Add(time.Hour)),
-		DeviationAttrs: DeviationAttrs{Step: "attempt", Channel: "run", At: at, Bits: 50}}
+		Step: "attempt", Channel: "run", At: at, Bits: 50}
 	failing := Deviation{EntityID: "jobs:etl", CorrelationID: "win:", Open: true,
-		DeviationAttrs: DeviationAttrs{Step: "attempt", Channel: "outcome", At: at.Add(2 * time.Hour), Bits: 20}}
+		Step: "attempt", Channel: "outcome", At: at.Add(2 * time.Hour), Bits: 20}
 	for _, all := range [][]Deviation{{slow, failing}, {failing, slow}} {
 		if groups := GroupDeviations(all); len(groups) != 1 || groups[0].Channel != "outcome" || !groups[0].Open {
 			t.Errorf("the groups are %+v", groups)

@@ -19,7 +19,7 @@ func TestExplainState(t *testing.T) {
 	ack := jobs.Ack{AssignmentID: "a1", WorkerID: "w1"}
 	lose := jobs.EndLease{AssignmentID: "a1", Cause: jobs.CauseLeaseExpired, Eligible: 1, Silence: 15 * time.Second, Message: "no heartbeat from w1 for 15s"}
 	exit := 3
-	fail := jobs.Complete{WorkerID: "w1", Completion: jobs.Completion{AssignmentID: "a1", Outcome: jobs.OutcomeFailed, Reason: jobs.ReasonExit, ExitCode: &exit, Message: "exit code 3"}}
+	fail := jobs.Complete{WorkerID: "w1", AssignmentID: "a1", Outcome: jobs.OutcomeFailed, Reason: jobs.ReasonExit, ExitCode: &exit, Message: "exit code 3"}
 	var b strings.Builder
 	for _, c := range []struct {
 		name string
@@ -42,7 +42,7 @@ func TestExplainState(t *testing.T) {
 		{"failed", jobs.JobSpec{Retry: jobs.RetryPolicy{MaxAttempts: 1}}, []jobs.JobCommand{lease, ack, fail}, 0},
 		{"its dependency failed", jobs.JobSpec{After: []jobs.Dependency{{Job: "up"}}}, []jobs.JobCommand{jobs.Settle{Broken: "job up failed, and this one was to follow its success"}}, 0},
 		{"canceled", jobs.JobSpec{}, []jobs.JobCommand{jobs.Cancel{Message: "not needed"}}, 0},
-		{"succeeded", jobs.JobSpec{}, []jobs.JobCommand{lease, ack, jobs.Complete{WorkerID: "w1", Completion: jobs.Completion{AssignmentID: "a1", Outcome: jobs.OutcomeSucceeded}}}, 0},
+		{"succeeded", jobs.JobSpec{}, []jobs.JobCommand{lease, ack, jobs.Complete{WorkerID: "w1", AssignmentID: "a1", Outcome: jobs.OutcomeSucceeded}}, 0},
 		{"pending", jobs.JobSpec{}, nil, 0},
 	} {
 		c.spec.Command = []string{"work"}

@@ -17,7 +17,7 @@ func TestAttemptFromBeforeARestoreIsFenced(t *testing.T) {
 			t.Errorf("%T: %v", c, err)
 		}
 	}
-	p.must(Complete{WorkerID: "w", Completion: Completion{AssignmentID: id, Outcome: OutcomeSucceeded}})
+	p.must(Complete{WorkerID: "w", AssignmentID: id, Outcome: OutcomeSucceeded})
 	p.must(ReplyToMail{AssignmentID: p.start(), Number: 1})
 }
 
@@ -37,7 +37,7 @@ func TestOnlyABrokenActorFailsOnMessages(t *testing.T) {
 				p.must(SaveState{AssignmentID: id, Through: p.Actor.LastRejected, Done: FinishMail{AssignmentID: id}})
 				p.must(ReadMail{AssignmentID: id, Handling: new(p.Actor.Read)})
 			}
-			p.must(Complete{WorkerID: "w", Completion: Completion{AssignmentID: id, Outcome: OutcomeFailed, Reason: c.reason}})
+			p.must(Complete{WorkerID: "w", AssignmentID: id, Outcome: OutcomeFailed, Reason: c.reason})
 		}
 		if p.State != Failed || p.Actor.Rejected != c.rejected || p.Actor.Unread != 2*p.Attempt-c.read {
 			t.Errorf("%+v: it is %s with %+v", c, p.State, p.Actor)

@@ -54,7 +54,7 @@ func TestRefundedFailuresStillEndABrokenJob(t *testing.T) {
 		p := newPatient(t, JobSpec{Retry: c.retry})
 		for !p.State.Terminal() && p.Attempt < 20 {
 			id := p.start()
-			p.must(Complete{WorkerID: "w", Completion: Completion{AssignmentID: id, Outcome: OutcomeFailed}})
+			p.must(Complete{WorkerID: "w", AssignmentID: id, Outcome: OutcomeFailed})
 			p.must(RefundFailure{id})
 			p.must(RefundFailure{id})
 		}
@@ -76,7 +76,7 @@ func TestAStuckJobKeepsItsLeaseUntilItHasStopped(t *testing.T) {
 		if p.State != Running || !p.Holds(id) {
 			t.Fatalf("it is %s before its worker has stopped it", p.State)
 		}
-		p.must(Complete{WorkerID: "w", Completion: Completion{AssignmentID: id, Outcome: OutcomeStopped, Reason: ReasonPreempt, Message: "to make room"}})
+		p.must(Complete{WorkerID: "w", AssignmentID: id, Outcome: OutcomeStopped, Reason: ReasonPreempt, Message: "to make room"})
 		if p.State != Pending || p.Failures+p.Losses > 0 || len(p.FailedOn()) != 1 || p.LastAttempt().Message != "stopped because it was stuck: evidence" {
 			t.Fatalf("%s, %+v", p.State, p.LastAttempt())
 		}

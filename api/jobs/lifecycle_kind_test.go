@@ -98,7 +98,7 @@ func TestSnoozingWithoutTurnsHoldsTheActor(t *testing.T) {
 			if redefined { // the control plane then gives the attempt no messages
 				d.deploy(strconv.Itoa(i))
 			}
-			d.do(Complete{WorkerID: "w", Completion: Completion{AssignmentID: d.job.Lease.AssignmentID, Outcome: OutcomeFailed, Reason: ReasonExit, Snooze: true}})
+			d.do(Complete{WorkerID: "w", AssignmentID: d.job.Lease.AssignmentID, Outcome: OutcomeFailed, Reason: ReasonExit, Snooze: true})
 			var err error
 			if d.job, err = d.job.Next(d.job.endBackoff(nil, d.job.CreatedAt)); err != nil {
 				t.Fatal(err)

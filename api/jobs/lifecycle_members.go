@@ -122,8 +122,8 @@ func (j *Job) conclude(fleet fleetView, now time.Time) Decision {
 	}
 	m := &t.Members[rank]
 	fleet.nobodyLeft = slices.Contains(fleet.needed, m.WorkerID) // the decisive member may not be the last one to end
-	c := Complete{WorkerID: m.WorkerID, Eligible: fleet.eligible, NobodyLeft: fleet.nobodyLeft, Completion: Completion{JobID: j.ID, AssignmentID: t.AssignmentID,
-		Outcome: m.outcome(), Reason: m.Reason, Message: t.describeMemberEnd(rank), ExitCode: m.ExitCode, Signal: m.Signal, Usage: t.memberUsage()}}
+	c := Complete{WorkerID: m.WorkerID, Eligible: fleet.eligible, NobodyLeft: fleet.nobodyLeft, JobID: j.ID, AssignmentID: t.AssignmentID,
+		Outcome: m.outcome(), Reason: m.Reason, Message: t.describeMemberEnd(rank), ExitCode: m.ExitCode, Signal: m.Signal, Usage: t.memberUsage()}
 	c.Artifacts, c.Notes = t.memberFiles()
 	if missing := t.unmatched(); m.End == EndSucceeded && len(missing) > 0 {
 		c.Outcome, c.Reason, c.Permanent = OutcomeFailed, ReasonArtifact, true

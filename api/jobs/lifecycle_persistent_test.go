@@ -9,7 +9,7 @@ import (
 )
 
 func (p *patient) fail(id core.AssignmentID, why Reason) {
-	p.must(Complete{WorkerID: "w", NobodyLeft: true, Completion: Completion{AssignmentID: id, Outcome: OutcomeFailed, Reason: why}})
+	p.must(Complete{WorkerID: "w", NobodyLeft: true, AssignmentID: id, Outcome: OutcomeFailed, Reason: why})
 }
 
 func TestPersistentActorIsHeld(t *testing.T) {
@@ -57,7 +57,7 @@ func TestHeldActorFollowsEditAndDeadline(t *testing.T) {
 	deadline := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 	p := newPatient(t, JobSpec{Actor: true, Persistent: true, NotAfter: &deadline, Retry: RetryPolicy{MaxAttempts: 1}})
 	p.fail(p.start(), ReasonExit)
-	if p.must(Edit{EditRequest: EditRequest{Change: SpecChange{Set: JobSpec{Command: []string{"fixed"}}}}}); p.State != Pending {
+	if p.must(Edit{Change: SpecChange{Set: JobSpec{Command: []string{"fixed"}}}}); p.State != Pending {
 		t.Errorf("after an edit, it is %s", p.State)
 	}
 	p.now = deadline

@@ -176,14 +176,14 @@ func TestMembersLossExplainsFailures(t *testing.T) {
 	r.gather()
 	m := r.job.Members()
 	code := 1
-	d, err := r.do(jobs.Complete{WorkerID: m[0].WorkerID, Completion: jobs.Completion{JobID: "j", AssignmentID: m[0].AssignmentID,
+	d, err := r.do(jobs.Complete{WorkerID: m[0].WorkerID, JobID: "j", AssignmentID: m[0].AssignmentID,
 		Outcome: jobs.OutcomeFailed, Reason: jobs.ReasonExit, ExitCode: &code, Message: "connection reset",
-		Artifacts: []jobs.Artifact{{Name: "log", SHA256: strings.Repeat("0", 64)}}}})
+		Artifacts: []jobs.Artifact{{Name: "log", SHA256: strings.Repeat("0", 64)}}})
 	if err != nil || d.Stop != jobs.ReasonMember {
 		t.Fatalf("after the first end the others are stopped for %q, %v", d.Stop, err)
 	}
 	for _, x := range m[1 : len(m)-1] {
-		r.do(jobs.Complete{WorkerID: x.WorkerID, Completion: jobs.Completion{JobID: "j", AssignmentID: x.AssignmentID, Outcome: jobs.OutcomeStopped, Reason: jobs.ReasonMember}})
+		r.do(jobs.Complete{WorkerID: x.WorkerID, JobID: "j", AssignmentID: x.AssignmentID, Outcome: jobs.OutcomeStopped, Reason: jobs.ReasonMember})
 	}
 	clear(r.running)
 	last := m[len(m)-1]
@@ -267,14 +267,14 @@ func TestFirstMemberDecides(t *testing.T) {
 	r.assign()
 	r.gather()
 	m := r.job.Members()
-	d, err := r.do(jobs.Complete{WorkerID: m[0].WorkerID, Completion: jobs.Completion{JobID: "j", AssignmentID: m[0].AssignmentID, Outcome: jobs.OutcomeSucceeded}})
+	d, err := r.do(jobs.Complete{WorkerID: m[0].WorkerID, JobID: "j", AssignmentID: m[0].AssignmentID, Outcome: jobs.OutcomeSucceeded})
 	if err != nil || d.Stop != jobs.ReasonMember || r.job.State != jobs.Running {
 		t.Fatalf("after the end of member 0 the job is %s, and the others are stopped for %q, %v", r.job.State, d.Stop, err)
 	}
 	clear(r.running)
 	r.do(jobs.EndLease{AssignmentID: m[1].AssignmentID, Cause: jobs.CauseLeaseExpired, Eligible: 5})
 	for _, x := range m[2:] {
-		r.do(jobs.Complete{WorkerID: x.WorkerID, Completion: jobs.Completion{JobID: "j", AssignmentID: x.AssignmentID, Outcome: jobs.OutcomeStopped, Reason: jobs.ReasonMember}})
+		r.do(jobs.Complete{WorkerID: x.WorkerID, JobID: "j", AssignmentID: x.AssignmentID, Outcome: jobs.OutcomeStopped, Reason: jobs.ReasonMember})
 	}
 	if j := r.job; j.State != jobs.Succeeded || j.Losses != 0 {
 		t.Errorf("the job is %s with %d losses", j.State, j.Losses)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
-	"github.com/entropy-fabric/entropy/api/internal/actorlog"
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
@@ -20,8 +19,8 @@ func (r *randomJob) wish(id core.AssignmentID, message string) jobs.JobCommand {
 		}
 		fallthrough
 	case 7:
-		return jobs.Edit{Principal: "admin:t", EditRequest: jobs.EditRequest{Change: jobs.SpecChange{Clear: []string{"run_timeout"},
-			Set: jobs.JobSpec{RunTimeout: core.Duration(r.pick(3)) * core.Duration(time.Hour)}}}}
+		return jobs.Edit{Principal: "admin:t", Change: jobs.SpecChange{Clear: []string{"run_timeout"},
+			Set: jobs.JobSpec{RunTimeout: core.Duration(r.pick(3)) * core.Duration(time.Hour)}}}
 	case 5:
 		return jobs.Reassign{Operation: oneOf(r, "", "op")}
 	case 0:
@@ -53,9 +52,9 @@ func (r *randomJob) mail(id core.AssignmentID) jobs.JobCommand {
 		return jobs.ReadMail{AssignmentID: id, Through: box.Last}
 	case 7, 8:
 		return jobs.SaveState{AssignmentID: id, Value: body, Through: box.Last, Done: jobs.FinishMail{AssignmentID: id},
-			ActorAttrs: actorlog.ActorAttrs{WakeAfter: oneOf(r, nil, new(uint64), new(uint64))}}
+			WakeAfter: oneOf(r, nil, new(uint64), new(uint64))}
 	case 9:
-		return jobs.ClaimChildren{AssignmentID: id, ActorAttrs: actorlog.ActorAttrs{Claims: []jobs.ChildClaim{{Request: "r", Name: "r"}}, Children: 1}}
+		return jobs.ClaimChildren{AssignmentID: id, Claims: []jobs.ChildClaim{{Request: "r", Name: "r"}}, Children: 1}
 	case 5, 10:
 		return jobs.PutMail{Body: body, Principal: "admin:t", Delay: time.Second}
 	case 0, 3:

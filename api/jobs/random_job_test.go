@@ -141,7 +141,7 @@ func (r *randomJob) command() jobs.JobCommand {
 		return jobs.DeleteFiles{Principal: "admin:t"}
 	}
 	if l := r.job.Lease; l != nil && r.job.ActorRecord().WakeAfter != nil && r.pick(2) == 0 {
-		return jobs.Complete{WorkerID: l.WorkerID, Completion: jobs.Completion{AssignmentID: l.AssignmentID, Outcome: jobs.OutcomeFailed, Snooze: true}}
+		return jobs.Complete{WorkerID: l.WorkerID, AssignmentID: l.AssignmentID, Outcome: jobs.OutcomeFailed, Snooze: true}
 	}
 	if r.spec.Actor && (r.job.State == jobs.Running && r.pick(4) > 0 || r.pick(10) == 0) {
 		return r.mail(id)

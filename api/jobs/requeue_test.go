@@ -16,7 +16,7 @@ func TestRequeueCostsNoAttempt(t *testing.T) {
 		if x := p.Explain(p.now); !p.Holds(id) || !strings.Contains(x.Causes[0].Text, "requeued the job") {
 			t.Fatalf("before its worker has stopped it: %s, %+v", p.State, x.Causes)
 		}
-		p.must(Complete{WorkerID: "w", Completion: Completion{AssignmentID: id, Outcome: OutcomeStopped, Reason: ReasonPreempt, Message: "to make room"}})
+		p.must(Complete{WorkerID: "w", AssignmentID: id, Outcome: OutcomeStopped, Reason: ReasonPreempt, Message: "to make room"})
 		if p.State != Pending || p.Failures+p.Losses > 0 || p.LastAttempt().Message != "stopped because a user requeued the job" {
 			t.Fatalf("%s, %+v", p.State, p.LastAttempt())
 		}
@@ -49,7 +49,7 @@ func TestRequeueOutlastsASilentWorker(t *testing.T) {
 				t.Error("the attempt that has returned is not stopped")
 			}
 		}
-		p.must(Complete{WorkerID: "w", Completion: Completion{AssignmentID: id, Outcome: OutcomeSucceeded}})
+		p.must(Complete{WorkerID: "w", AssignmentID: id, Outcome: OutcomeSucceeded})
 		if p.State != Pending {
 			t.Errorf("%+v: the job is %s", c, p.State)
 		}

@@ -144,12 +144,12 @@ func (w *world) adminClient() *entropy.Client {
 }
 
 func (w *world) workerClient(name entropy.WorkerID) *workerclient.Client {
-	return w.dialWorker(workerclient.Config{ClientConfig: entropy.ClientConfig{Token: w.join}, Key: w.key(name)})
+	return w.dialWorker(workerclient.Config{Token: w.join, Key: w.key(name)})
 }
 
 // signedClient is a workerClient that signs its calls.
 func (w *world) signedClient(name entropy.WorkerID) *workerclient.Client {
-	return w.dialWorker(workerclient.Config{ClientConfig: entropy.ClientConfig{Token: w.join}, Key: w.key(name), SigningKey: w.signer(name)})
+	return w.dialWorker(workerclient.Config{Token: w.join, Key: w.key(name), SigningKey: w.signer(name)})
 }
 
 // signer returns a worker's signing key, which it creates on first use.

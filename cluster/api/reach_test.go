@@ -7,7 +7,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/core"
-	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 )
 
@@ -26,7 +25,7 @@ func TestFailoverObstacle(t *testing.T) {
 		r := httptest.NewRequest("GET", "/", nil)
 		r.Header.Set(service.HeaderReach, tc.report)
 		s.reach.noteHeartbeat(r.WithContext(core.WithPrincipal(t.Context(), core.Principal{Name: "w"})))
-		if got := s.FailoverObstacle(&entropy.WorkerInfo{Worker: jobs.Worker{ID: "w"}}); (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
+		if got := s.FailoverObstacle(&entropy.WorkerInfo{ID: "w"}); (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
 			t.Errorf("%+v: got %q", tc, got)
 		}
 	}

@@ -90,7 +90,7 @@ func (w *wire) send(t *testing.T, heard *http.Request, change func(r *http.Reque
 func (w *world) tapped(name entropy.WorkerID) (*workerclient.Client, jobs.Registered, *wire) {
 	w.t.Helper()
 	tap := new(wire)
-	c := w.dialWorker(workerclient.Config{ClientConfig: entropy.ClientConfig{Token: w.join, HTTPClient: &http.Client{Transport: tap}},
+	c := w.dialWorker(workerclient.Config{Token: w.join, HTTPClient: &http.Client{Transport: tap},
 		Key: w.key(name), SigningKey: w.signer(name)})
 	reply, err := c.Register(w.t.Context(), jobs.Registration{Nonce: entropy.NewID(), BootID: "boot-" + string(name), SpoolID: "spool-" + string(name), Slots: 1, KeyHash: identity.Hash(w.key(name))})
 	if err != nil {

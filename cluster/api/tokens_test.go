@@ -36,7 +36,7 @@ func (f *fakeTokens) note(v any) {
 
 func (f *fakeTokens) Create(ctx context.Context, s auth.TokenSpec) (auth.CreatedToken, error) {
 	f.note(s)
-	return auth.CreatedToken{TokenInfo: auth.TokenInfo{ID: "t1", Role: s.Role, CreatedBy: core.PrincipalFrom(ctx).String()}, Token: "ent1.c.-.s"}, nil
+	return auth.CreatedToken{ID: "t1", Role: s.Role, CreatedBy: core.PrincipalFrom(ctx).String(), Token: "ent1.c.-.s"}, nil
 }
 
 func (f *fakeTokens) List(context.Context) ([]auth.TokenInfo, error) {
@@ -54,7 +54,7 @@ func (f *fakeTokens) Change(_ context.Context, id string, c auth.TokenChange) (a
 
 func (f *fakeTokens) Rotate(_ context.Context, id string, r auth.TokenRotation) (auth.CreatedToken, error) {
 	f.note(id + " for " + r.Overlap.D().String())
-	return auth.CreatedToken{TokenInfo: auth.TokenInfo{ID: id}, Token: "ent1.c.-.s2"}, nil
+	return auth.CreatedToken{ID: id, Token: "ent1.c.-.s2"}, nil
 }
 
 func (f *fakeTokens) RemoveWorker(ctx context.Context, id entropy.WorkerID) (auth.RevokedWorker, error) {

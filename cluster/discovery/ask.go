@@ -249,5 +249,5 @@ func (a *asker) parseReply(b []byte, src net.Addr) (heard, bool) {
 		scheme = "https://"
 	}
 	url := scheme + net.JoinHostPort(host, strconv.Itoa(int(p.Port)))
-	return heard{Found: Found{URL: url, Node: p.Node, Pin: p.Pin}, kind: p.Kind, skew: a.cfg.Now().Sub(p.Time)}, true
+	return heard{URL: url, Node: p.Node, Pin: p.Pin, kind: p.Kind, skew: a.cfg.Now().Sub(p.Time)}, true
 }

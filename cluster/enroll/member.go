@@ -113,8 +113,8 @@ func NewMember(conf MemberConfig) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.dial = workerclient.Config{Key: conf.Key, SigningKey: signing, ClientConfig: entropy.ClientConfig{Server: conf.Server, Token: token,
-		RootCAs: conf.RootCAs, ProxyCAs: conf.RootCAs, Proxy: conf.Proxy, CAPin: known.CAPin, ClusterID: known.ClusterID}}
+	m.dial = workerclient.Config{Key: conf.Key, SigningKey: signing, Server: conf.Server, Token: token,
+		RootCAs: conf.RootCAs, ProxyCAs: conf.RootCAs, Proxy: conf.Proxy, CAPin: known.CAPin, ClusterID: known.ClusterID}
 	if m.dial.Epoch, err = identity.LoadEpoch(conf.Dir); err != nil {
 		return nil, err
 	}

@@ -17,7 +17,7 @@ type doctorLine struct{ Subject, Level, Finding, Advice string }
 // proves I-4, H-12, H-3: doctor reports each problem with its severity and advice. The exit code shows whether any check failed.
 func TestDoctor(t *testing.T) {
 	well := entropy.Status{Version: programVersion(), Epoch: 1, Seq: 7, StartedAt: noon}
-	ready := entropy.WorkerInfo{Worker: jobs.Worker{ID: "w1", State: jobs.WorkerAlive, AgentVersion: programVersion()}}
+	ready := entropy.WorkerInfo{ID: "w1", State: jobs.WorkerAlive, AgentVersion: programVersion()}
 	for name, c := range map[string]struct {
 		change func(s *entropy.Status, f *fakeService)
 		code   int
@@ -44,7 +44,7 @@ func TestDoctor(t *testing.T) {
 		}, 1, []string{"fail", "bus", "not delivering messages: it has no room", "free disk space"}},
 		"no worker": {func(_ *entropy.Status, f *fakeService) { f.workers = nil }, 0, []string{"warn", "workers", "no worker is accepting jobs", "entropy worker"}},
 		"lost worker": {func(_ *entropy.Status, f *fakeService) {
-			f.workers = append(f.workers, entropy.WorkerInfo{Worker: jobs.Worker{ID: "w2", State: jobs.WorkerLost}})
+			f.workers = append(f.workers, entropy.WorkerInfo{ID: "w2", State: jobs.WorkerLost})
 		}, 0, []string{"warn", "workers", "1 lost", "entropy net check"}},
 		"other version": {func(s *entropy.Status, _ *fakeService) { s.Version = "v9" }, 0, []string{"warn", "versions", "the control plane is v9", "upgrade"}},
 		"unreachable": {func(_ *entropy.Status, f *fakeService) {

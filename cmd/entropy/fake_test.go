@@ -230,7 +230,7 @@ func (f *fakeService) SetWorker(_ context.Context, id entropy.WorkerID, mode ent
 	if err := f.call("set " + string(id) + " " + string(mode)); err != nil {
 		return entropy.WorkerInfo{}, err
 	}
-	return entropy.WorkerInfo{Worker: jobs.Worker{ID: id, State: jobs.WorkerAlive, Draining: mode == jobs.WorkerDrain}}, nil
+	return entropy.WorkerInfo{ID: id, State: jobs.WorkerAlive, Draining: mode == jobs.WorkerDrain}, nil
 }
 
 func (f *fakeService) Policy(context.Context) (entropy.Policy, error) {

@@ -88,11 +88,11 @@ func TestJobDetails(t *testing.T) {
 func TestWorkersGPUs(t *testing.T) {
 	b := newBench(t)
 	b.service.workers = []entropy.WorkerInfo{
-		{Worker: jobs.Worker{ID: "lab-1", State: jobs.WorkerAlive, Slots: 4, Resources: entropy.Resources{"gpu": 3000}, Devices: []jobs.Device{
+		{ID: "lab-1", State: jobs.WorkerAlive, Slots: 4, Resources: entropy.Resources{"gpu": 3000}, Devices: []jobs.Device{
 			{Index: 0, UUID: "GPU-a", Model: "NVIDIA H100 PCIe", Memory: 80 << 30},
 			{Index: 1, UUID: "GPU-b", Model: "NVIDIA H100 PCIe", Memory: 80 << 30, Fault: "fallen off the bus", Lost: true},
-			{Index: 2, UUID: "MIG-c", Model: "NVIDIA A100", Profile: "1g.10gb", Aside: "no reason\x1b"}}}},
-		{Worker: jobs.Worker{ID: "lab-2", State: jobs.WorkerAlive, Slots: 2, Resources: entropy.Resources{"gpu": 1000}, Labels: map[string]string{"gpu": "a100"}}},
+			{Index: 2, UUID: "MIG-c", Model: "NVIDIA A100", Profile: "1g.10gb", Aside: "no reason\x1b"}}},
+		{ID: "lab-2", State: jobs.WorkerAlive, Slots: 2, Resources: entropy.Resources{"gpu": 1000}, Labels: map[string]string{"gpu": "a100"}},
 	}
 	b.run("workers", "--gpus")
 	devices := b.stdout.String()
@@ -103,8 +103,8 @@ func TestWorkersGPUs(t *testing.T) {
 func TestWorkersAndStatus(t *testing.T) {
 	b := newBench(t)
 	b.service.workers = []entropy.WorkerInfo{
-		{Worker: jobs.Worker{ID: "lab-1", State: jobs.WorkerAlive, Slots: 4, Hostname: "host\x1b[2J", AgentVersion: "v1", Labels: map[string]string{"gpu": "h100"}}, LastHeartbeat: ago(2 * time.Second), Running: 3, Spooled: 1},
-		{Worker: jobs.Worker{ID: "lab-2", State: jobs.WorkerLost, Draining: true, Quarantined: true, Reason: "fan\nbroken", Slots: 2}},
+		{ID: "lab-1", State: jobs.WorkerAlive, Slots: 4, Hostname: "host\x1b[2J", AgentVersion: "v1", Labels: map[string]string{"gpu": "h100"}, LastHeartbeat: ago(2 * time.Second), Running: 3, Spooled: 1},
+		{ID: "lab-2", State: jobs.WorkerLost, Draining: true, Quarantined: true, Reason: "fan\nbroken", Slots: 2},
 	}
 	b.service.status = entropy.Status{
 		Version: "v1", ClusterID: "c", Epoch: 2, Seq: 77, StartedAt: *ago(time.Hour), ReadOnly: true, Alarms: []string{"the disk is\x07 full"},
@@ -155,7 +155,7 @@ func TestCancelAndRetryMany(t *testing.T) {
 func TestWorkersNameTheirAlarms(t *testing.T) {
 	b := newBench(t)
 	alarms.Add(&b.service.status, alarms.New(alarms.Failing, "lab-1/ml", "jobs die there"), alarms.New(alarms.Slow, "lab-10/ml", "it crawls"))
-	b.service.workers = []entropy.WorkerInfo{{Worker: jobs.Worker{ID: "lab-1", State: jobs.WorkerAlive}, Alarms: []string{"any text"}}}
+	b.service.workers = []entropy.WorkerInfo{{ID: "lab-1", State: jobs.WorkerAlive, Alarms: []string{"any text"}}}
 	if b.run("workers"); !strings.Contains(b.stdout.String(), " alive,failing for tenant ml ") {
 		t.Errorf("with the alarms %q:\n%s", b.service.status.Alarms, b.stdout.String())
 	}

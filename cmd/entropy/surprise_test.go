@@ -9,7 +9,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
@@ -57,8 +56,8 @@ func (f *fakeAnalyzer) EntropySeries(_ context.Context, entity, step string) (an
 
 func (f *fakeAnalyzer) Predict(_ context.Context, id string) (analysis.EntropyPrediction, error) {
 	deadline := noon.Add(time.Minute)
-	return analysis.EntropyPrediction{Case: id, PredictedAttrs: analysis.PredictedAttrs{Step: "packed", Since: noon, Next: []analysis.ExpectedStep{{Step: "sent", P: 0.97}, {Step: "(end)", P: 0.03}},
-		Expected: &analysis.ExpectedGap{P50: 20_000, P99: 55_000}, Deadline: &deadline, Confidence: 0.9}}, f.call("predict")
+	return analysis.EntropyPrediction{Case: id, Step: "packed", Since: noon, Next: []analysis.ExpectedStep{{Step: "sent", P: 0.97}, {Step: "(end)", P: 0.03}},
+		Expected: &analysis.ExpectedGap{P50: 20_000, P99: 55_000}, Deadline: &deadline, Confidence: 0.9}, f.call("predict")
 }
 
 func (f *fakeAnalyzer) EntropyEffect(_ context.Context, q analysis.EffectQuery) (analysis.EntropyEffect, error) {
@@ -67,7 +66,7 @@ func (f *fakeAnalyzer) EntropyEffect(_ context.Context, q analysis.EffectQuery) 
 }
 
 func (f *fakeAnalyzer) Action(_ context.Context, id entropy.ActionID) (entropy.ActionInfo, error) {
-	x := entropy.ActionInfo{Action: actions.Action{ID: id, Target: "job:7"}}
+	x := entropy.ActionInfo{ID: id, Target: "job:7"}
 	if id != "open" {
 		x.FinishedAt = ago(time.Hour)
 	}
@@ -105,9 +104,9 @@ func newSurpriseBench(t *testing.T) (*bench, *fakeAnalyzer) {
 	b.app.Dial = func(entropy.ClientConfig) (cli.Client, error) { return f, nil }
 	ended := noon.Add(-time.Minute)
 	f.found = []entropy.Deviation{
-		{ID: "ent-1", EntityID: "supplier:3", DeviationAttrs: analysis.DeviationAttrs{Step: "process", Channel: "location", Direction: "slower", Bits: 25.24, At: *ago(time.Hour),
-			Why: []string{"slower: the median is now 2.76 s, normally 903 ms (× 2.94)"}, Examples: []string{}, Suggested: []analysis.SuggestedAction{}}, Open: true},
-		{ID: "ent-2", EntityID: "evil:\x1b[31m" + strings.Repeat("x", 60), DeviationAttrs: analysis.DeviationAttrs{Step: "a\nb", Channel: "missing", Bits: 10.5, At: *ago(2 * time.Hour)}, EndedAt: &ended, Ended: "came"},
+		{ID: "ent-1", EntityID: "supplier:3", Step: "process", Channel: "location", Direction: "slower", Bits: 25.24, At: *ago(time.Hour),
+			Why: []string{"slower: the median is now 2.76 s, normally 903 ms (× 2.94)"}, Examples: []string{}, Suggested: []analysis.SuggestedAction{}, Open: true},
+		{ID: "ent-2", EntityID: "evil:\x1b[31m" + strings.Repeat("x", 60), Step: "a\nb", Channel: "missing", Bits: 10.5, At: *ago(2 * time.Hour), EndedAt: &ended, Ended: "came"},
 	}
 	f.status = entropy.EntropyStatus{State: entropy.EntropyLive, Phi: 3.32, Health: analysis.EntropyHealth{Events: 62033, Series: 84}, Kinds: []analysis.KindEntropy{{Kind: "supplier", Phi: 3.32, Events: 102}}}
 	for i := range 200 {

@@ -158,7 +158,7 @@ func TestCompletion(t *testing.T) {
 	b := newBench(t)
 	j := &entropy.Job{ID: "job-1", Number: 17, State: entropy.Running, Spec: entropy.JobSpec{Name: "train"}}
 	b.service.jobs[j.ID], b.service.order = j, []*entropy.Job{j}
-	b.service.workers = []entropy.WorkerInfo{{Worker: jobs.Worker{ID: "lab-3", State: jobs.WorkerAlive}}}
+	b.service.workers = []entropy.WorkerInfo{{ID: "lab-3", State: jobs.WorkerAlive}}
 	for want, args := range map[string][]string{
 		"17\ttrain running": {"logs", "1"}, "train\trunning": {"submit", "--after", "tr"},
 		"job-1\ttrain running": {"cancel", ""}, "lab-3\talive": {"worker", "drain", ""}, "running": {"jobs", "--state", "run"}, "jsonl": {"jobs", "-o", "js"},
@@ -205,7 +205,7 @@ func TestSlurmNames(t *testing.T) {
 	if fields := strings.Fields(strings.Split(b.stdout.String(), "\n")[1]); !slices.Equal(fields, []string{"17", "default", "train", "default", "R", "1:30:00", "1", "lab-3"}) {
 		t.Errorf("%q", b.stdout.String())
 	}
-	b.service.workers = []entropy.WorkerInfo{{Worker: jobs.Worker{ID: "lab-3", State: jobs.WorkerAlive, Slots: 2}, Running: 1}, {Worker: jobs.Worker{ID: "b", State: jobs.WorkerLost}}}
+	b.service.workers = []entropy.WorkerInfo{{ID: "lab-3", State: jobs.WorkerAlive, Slots: 2, Running: 1}, {ID: "b", State: jobs.WorkerLost}}
 	if b.run("sinfo"); !strings.Contains(b.stdout.String(), "down* b\n") || !strings.Contains(b.stdout.String(), "mix lab-3\n") {
 		t.Errorf("%q", b.stdout.String())
 	}

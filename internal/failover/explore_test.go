@@ -224,7 +224,7 @@ func (e *explorer) operate(w world, x int) {
 		e.set(w, x, e.replace(h.State))
 	}
 	if !w.wiped && !e.disks && other.Role == Alone { // the plane gets a new disk, and is invited
-		w.hosts[x], w.wiped = host{State: State{ID: "c", Role: Behind, Partner: other.ID}}, true
+		w.hosts[x], w.wiped = host{ID: "c", Role: Behind, Partner: other.ID}, true
 		w.hosts[1-x].Partner = "c"
 		e.visit(w)
 	}

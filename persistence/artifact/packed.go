@@ -221,7 +221,7 @@ func (p *packing) list(dir string, before time.Time) (logs []idleLog) {
 	for _, e := range files {
 		a, stream := splitLogName(e.Name())
 		if info, err := e.Info(); err == nil && info.Mode().IsRegular() && info.ModTime().Before(before) && checkLog(a, stream) == nil {
-			logs = append(logs, idleLog{logSum: logSum{assignment: a, stream: stream}, small: info.Size() < packBelow && !exists(p.s.logPath(a, stream)+".end")})
+			logs = append(logs, idleLog{assignment: a, stream: stream, small: info.Size() < packBelow && !exists(p.s.logPath(a, stream)+".end")})
 		}
 	}
 	return logs

@@ -103,7 +103,7 @@ func backUpAndRestore(t *testing.T, place string) {
 	}
 	for name, log := range map[string]string{first.Name: "hello\n", "": "hello\nworld\n"} {
 		restored := filepath.Join(t.TempDir(), "new")
-		info, err := Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Name: name, Dir: restored})
+		info, err := Restore(t.Context(), RestoreConfig{Place: place, Name: name, Dir: restored})
 		if err != nil || info.ClusterID != first.ClusterID {
 			t.Fatalf("%s: %+v, %v", place, info, err)
 		}
@@ -128,7 +128,7 @@ func backUpAndRestore(t *testing.T, place string) {
 		t.Errorf("%s: there are %+v, %v", place, all, err)
 	}
 	for _, b := range all {
-		if _, err := Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Name: b.Name, Dir: filepath.Join(t.TempDir(), "new")}); err != nil {
+		if _, err := Restore(t.Context(), RestoreConfig{Place: place, Name: b.Name, Dir: filepath.Join(t.TempDir(), "new")}); err != nil {
 			t.Errorf("%s: after older ones were removed: %v", place, err)
 		}
 	}
@@ -147,7 +147,7 @@ func TestBackupRefusals(t *testing.T) {
 			t.Errorf("%s: %v, want %s and a hint", what, err, want)
 		}
 	}
-	_, err := Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Dir: filepath.Join(t.TempDir(), "new")})
+	_, err := Restore(t.Context(), RestoreConfig{Place: place, Dir: filepath.Join(t.TempDir(), "new")})
 	code("no backups", err, entropy.CodeNotFound)
 	_, err = Take(t.Context(), Config{Dir: dir, Place: filepath.Join(dir, "backups")})
 	code("within the data directory", err, entropy.CodeInvalid)
@@ -156,9 +156,9 @@ func TestBackupRefusals(t *testing.T) {
 	r := take(t, dir, place, 0)
 	_, err = Take(t.Context(), Config{Dir: dataDir(t), Place: place})
 	code("another cluster's place", err, entropy.CodeConflict)
-	_, err = Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Dir: full})
+	_, err = Restore(t.Context(), RestoreConfig{Place: place, Dir: full})
 	code("a directory in use", err, entropy.CodeConflict)
-	_, err = Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Name: "20200101T000000Z", Dir: filepath.Join(t.TempDir(), "new")})
+	_, err = Restore(t.Context(), RestoreConfig{Place: place, Name: "20200101T000000Z", Dir: filepath.Join(t.TempDir(), "new")})
 	code("an unknown backup", err, entropy.CodeNotFound)
 
 	ctx, cancel := context.WithCancel(t.Context())
@@ -182,7 +182,7 @@ func TestBackupRefusals(t *testing.T) {
 		write(t, place, b, string(damaged))
 	}
 	into := filepath.Join(t.TempDir(), "new")
-	_, err = Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Dir: into})
+	_, err = Restore(t.Context(), RestoreConfig{Place: place, Dir: into})
 	code("a damaged backup", err, entropy.CodeConflict)
 	if _, err := os.Stat(into); !os.IsNotExist(err) {
 		t.Errorf("half a directory is left: %v", err)
@@ -205,7 +205,7 @@ func TestBackupMissesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	restored := filepath.Join(t.TempDir(), "new")
-	if _, err := Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Dir: restored}); err != nil {
+	if _, err := Restore(t.Context(), RestoreConfig{Place: place, Dir: restored}); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"journal.db", "store/blob/a/large", "store/blob/b/late"} {

@@ -37,7 +37,7 @@ type key struct {
 // CreateKey writes a new backup key to a file that must not exist, and returns the key's
 // ID. The file is an age identity file that only its owner can read.
 func CreateKey(file string) (id string, err error) {
-	identity, err := age.GenerateX25519Identity()
+	identity, err := age.GenerateX25519Identity() //nolint:staticcheck // a quantum attack needs the public key, which is never stored
 	if err != nil {
 		return "", err
 	}

@@ -34,7 +34,7 @@ func TestBackupFollowsLinks(t *testing.T) {
 	if w := strings.Join(take(t, dir, place, 0).Warnings, "\n"); strings.Count(w, "symbolic link") != 1 || !strings.Contains(w, "link backups") {
 		t.Errorf("warnings: %s", w)
 	}
-	_, err := Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Dir: ledger.copied})
+	_, err := Restore(t.Context(), RestoreConfig{Place: place, Dir: ledger.copied})
 	ledger.must(err)
 	for _, rel := range files {
 		ledger.has(rel, rel)

@@ -143,7 +143,7 @@ func TestLostFileWithoutAnIntactCopyIsOmitted(t *testing.T) {
 	}
 	wantBackups(t, place, r.Name)
 	into := t.TempDir()
-	restored, err := Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Dir: into})
+	restored, err := Restore(t.Context(), RestoreConfig{Place: place, Dir: into})
 	if err == nil || !restored.Usable || len(restored.Damaged) != 1 || restored.Damaged[0].Path != damaged || present(into, damaged) {
 		t.Errorf("the restore: %+v, %v", restored, err)
 	}
@@ -213,7 +213,7 @@ func TestRestoreOfAJournalWithAnotherName(t *testing.T) {
 	if _, err := Take(t.Context(), Config{Dir: dir, Journal: "other.db", Place: place}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Dir: into}); err != nil || present(into, journalFile) {
+	if _, err := Restore(t.Context(), RestoreConfig{Place: place, Dir: into}); err != nil || present(into, journalFile) {
 		t.Errorf("%v; the placeholder is left: %t", err, present(into, journalFile))
 	}
 	if report, err := journal.VerifyFile(t.Context(), filepath.Join(into, "other.db")); err != nil || !report.OK() {
@@ -237,7 +237,7 @@ func TestFailedRestoreOntoAVolume(t *testing.T) {
 		t.Fatal(err)
 	}
 	failure := errors.New("failed")
-	conf := RestoreConfig{Location: Location{Place: place}, Dir: into, Finish: func(context.Context, string, *Restored) error { return failure }}
+	conf := RestoreConfig{Place: place, Dir: into, Finish: func(context.Context, string, *Restored) error { return failure }}
 	if _, err := Restore(t.Context(), conf); entropy.ErrorCode(err) != entropy.CodeConflict || os.Remove(filepath.Join(volume, "thesis")) != nil {
 		t.Fatalf("onto a volume with a file: %v", err)
 	}

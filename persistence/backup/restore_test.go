@@ -48,7 +48,7 @@ func TestRestoreKeepsIntactFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		dir := t.TempDir()
-		r, err := Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Dir: dir})
+		r, err := Restore(t.Context(), RestoreConfig{Place: place, Dir: dir})
 		if entropy.ErrorCode(err) != entropy.CodeConflict || !r.Usable || len(r.Damaged) != 1 || r.Damaged[0].Path != largeFile {
 			t.Errorf("%s: %+v, %v", name, r, err)
 		}
@@ -66,7 +66,7 @@ func TestRestoreOutageIsNotDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := filepath.Join(t.TempDir(), "new")
-	r, err := Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Dir: dir})
+	r, err := Restore(t.Context(), RestoreConfig{Place: place, Dir: dir})
 	if entropy.ErrorCode(err) != entropy.CodeUnavailable || r.Usable || len(r.Damaged) > 0 || present(dir) {
 		t.Errorf("%+v, %v", r, err)
 	}
@@ -79,8 +79,8 @@ func TestUnfinishedRestore(t *testing.T) {
 	place, _ := backedUp(t)
 	dir, killed := t.TempDir(), t.TempDir()
 	write(t, dir, "lost+found/#12", "found by fsck")
-	_, err := Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Dir: dir, Finish: func(ctx context.Context, _ string, _ *Restored) error {
-		if _, err := Restore(ctx, RestoreConfig{Location: Location{Place: place}, Dir: dir}); entropy.ErrorCode(err) != entropy.CodeConflict {
+	_, err := Restore(t.Context(), RestoreConfig{Place: place, Dir: dir, Finish: func(ctx context.Context, _ string, _ *Restored) error {
+		if _, err := Restore(ctx, RestoreConfig{Place: place, Dir: dir}); entropy.ErrorCode(err) != entropy.CodeConflict {
 			t.Errorf("a second restore at the same time: %v", err)
 		}
 		return os.CopyFS(killed, os.DirFS(dir))
@@ -94,7 +94,7 @@ func TestUnfinishedRestore(t *testing.T) {
 	if CheckRestored(killed) == nil {
 		t.Error("an unfinished restore counts as finished")
 	}
-	again := RestoreConfig{Location: Location{Place: place}, Dir: killed}
+	again := RestoreConfig{Place: place, Dir: killed}
 	if _, err := Restore(t.Context(), again); err != nil || CheckRestored(killed) != nil || !present(killed, "lost+found/#12") {
 		t.Errorf("the second try: %v", err)
 	}

@@ -44,8 +44,8 @@ func openS3(place string, defaults map[string]string) (target, error) {
 	getenv := func(name, alias string) string {
 		return cmp.Or(os.Getenv(name), os.Getenv(alias), defaults[name], defaults[alias])
 	}
-	stored := &credentials.Static{Value: credentials.Value{AccessKeyID: defaults["AWS_ACCESS_KEY_ID"],
-		SecretAccessKey: defaults["AWS_SECRET_ACCESS_KEY"], SessionToken: defaults["AWS_SESSION_TOKEN"], SignerType: credentials.SignatureV4}}
+	stored := &credentials.Static{AccessKeyID: defaults["AWS_ACCESS_KEY_ID"],
+		SecretAccessKey: defaults["AWS_SECRET_ACCESS_KEY"], SessionToken: defaults["AWS_SESSION_TOKEN"], SignerType: credentials.SignatureV4}
 	name, prefix, _ := strings.Cut(place, "/")
 	endpoint := cmp.Or(getenv("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
 	u, err := url.Parse(endpoint)

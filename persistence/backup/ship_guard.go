@@ -53,7 +53,7 @@ func (s *Ship) keepAlive(ctx context.Context, work func(context.Context) error) 
 		_ = s.w.WriteByte(' ') // flush returns the error
 		if err := s.flush(); err != nil {
 			cancel()
-			<-done
+			<-done //nolint:errcheck // it was canceled
 			return err
 		}
 	}

@@ -122,7 +122,7 @@ func Demote(ctx context.Context, dir, position string) error {
 	if err := listDatabases(dir, make(map[string]bool), nil); err != nil {
 		return err
 	}
-	return writeState(dir, State{Whole: position != "", Commit: Commit{Position: position}})
+	return writeState(dir, State{Whole: position != "", Position: position})
 }
 
 // rejected reports whether a database is missing, or so damaged that SQLite rejects it.

@@ -47,7 +47,7 @@ func wantScrub(t *testing.T, l Location, dir string, backups, repaired, damaged 
 func wantRestored(t *testing.T, place, rel, want string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "new")
-	if _, err := Restore(t.Context(), RestoreConfig{Location: Location{Place: place}, Dir: dir}); err != nil {
+	if _, err := Restore(t.Context(), RestoreConfig{Place: place, Dir: dir}); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile(filepath.Join(dir, rel)); err != nil || string(got) != want {
@@ -195,7 +195,7 @@ func TestBadBackupReplacesNothing(t *testing.T) {
 	wantError(t, err, "as it was written")
 
 	broken := filepath.Join(t.TempDir(), "broken")
-	if _, err := Restore(t.Context(), RestoreConfig{Location: Location{Place: l.Place}, Dir: broken}); err != nil {
+	if _, err := Restore(t.Context(), RestoreConfig{Place: l.Place, Dir: broken}); err != nil {
 		t.Fatal(err)
 	}
 	b, err := os.ReadFile(filepath.Join(broken, "journal.db"))

@@ -72,7 +72,7 @@ func loopback(host string) bool {
 // Sink writes graphs to a database. It is safe for concurrent use.
 type Sink struct {
 	config Config
-	driver neo4j.DriverWithContext
+	driver neo4j.Driver
 }
 
 // Open connects to the database and verifies the connection. It returns CodeInvalid for a bad URL, CodeUnavailable
@@ -86,7 +86,7 @@ func Open(ctx context.Context, c Config) (*Sink, error) {
 	if c.User != "" || c.Password != "" {
 		auth = neo4j.BasicAuth(c.User, c.Password, "")
 	}
-	driver, err := neo4j.NewDriverWithContext(c.URL, auth, func(d *config.Config) {
+	driver, err := neo4j.NewDriver(c.URL, auth, func(d *config.Config) {
 		d.MaxConnectionPoolSize = 2
 		d.SocketConnectTimeout = min(c.Timeout, 5*time.Second)
 		d.ConnectionAcquisitionTimeout = c.Timeout
@@ -121,7 +121,7 @@ func (s *Sink) constrain(ctx context.Context) {
 	}
 }
 
-func (s *Sink) session(ctx context.Context) neo4j.SessionWithContext {
+func (s *Sink) session(ctx context.Context) neo4j.Session {
 	return s.driver.NewSession(ctx, neo4j.SessionConfig{DatabaseName: s.config.Database, AccessMode: neo4j.AccessModeWrite})
 }
 

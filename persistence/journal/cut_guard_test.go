@@ -120,8 +120,8 @@ func (k *tracker) succeedAfterLosses(t *testing.T, j *Journal) (lost []jobs.Leas
 }
 
 func (k *tracker) lateResult(t *testing.T, l jobs.Lease) core.Change {
-	return k.change(t, jobs.Complete{WorkerID: l.WorkerID, Completion: jobs.Completion{JobID: k.job.ID,
-		AssignmentID: l.AssignmentID, SpoolID: "spool-1", Outcome: jobs.OutcomeSucceeded, ExitCode: new(0)}})
+	return k.change(t, jobs.Complete{WorkerID: l.WorkerID, JobID: k.job.ID,
+		AssignmentID: l.AssignmentID, SpoolID: "spool-1", Outcome: jobs.OutcomeSucceeded, ExitCode: new(0)})
 }
 
 // proves P-4 (retention): a kept job is unchanged by cuts that remove first its end, and then its late results one by one.

@@ -77,8 +77,8 @@ func (l *randomLab) step() []core.Change {
 			jobsapi.Reattach{AssignmentID: t.AssignmentID, WorkerID: t.WorkerID, Incarnation: 1, TTL: time.Minute})
 		if t.StartedAt != nil {
 			commands = append(commands, jobsapi.EndLease{AssignmentID: t.AssignmentID, Cause: jobsapi.CauseWorkerLost, Silence: time.Second, Eligible: 3},
-				jobsapi.Complete{WorkerID: t.WorkerID, Completion: jobsapi.Completion{JobID: k.job.ID, AssignmentID: t.AssignmentID,
-					Outcome: oneOf(r, jobsapi.OutcomeSucceeded, jobsapi.OutcomeFailed), Usage: &jobsapi.Usage{Wall: entropy.Duration(l.now.Sub(*t.StartedAt) / 2)}}})
+				jobsapi.Complete{WorkerID: t.WorkerID, JobID: k.job.ID, AssignmentID: t.AssignmentID,
+					Outcome: oneOf(r, jobsapi.OutcomeSucceeded, jobsapi.OutcomeFailed), Usage: &jobsapi.Usage{Wall: entropy.Duration(l.now.Sub(*t.StartedAt) / 2)}})
 		}
 	}
 	cmd := oneOf(r, commands...)
@@ -86,7 +86,7 @@ func (l *randomLab) step() []core.Change {
 		cmd = jobsapi.Cancel{}
 	} else if r.IntN(20) == 0 {
 		set := oneOf(r, entropy.JobSpec{Name: "Äpfel", Queue: "gpu"}, entropy.JobSpec{Command: []string{"sh", strings.Repeat("long ", 300)}})
-		cmd = jobsapi.Edit{EditRequest: jobsapi.EditRequest{Change: jobsapi.SpecChange{Set: set}}}
+		cmd = jobsapi.Edit{Change: jobsapi.SpecChange{Set: set}}
 	}
 	if d, err := k.job.Decide(cmd, l.now); err != nil || len(d.Events) == 0 {
 		return nil

@@ -18,7 +18,7 @@ func TestEditsSurviveCuts(t *testing.T) {
 	for _, digit := range []string{"a", "b", "c"} {
 		trees = append(trees, strings.Repeat(digit, 64))
 		set := entropy.JobSpec{Queue: digit, Command: []string{"fixed-" + digit}, Project: &entropy.Tree{SHA256: trees[len(trees)-1]}}
-		must(t, j, job.change(t, jobs.Edit{EditRequest: entropy.EditRequest{Change: entropy.SpecChange{Set: set}}}))
+		must(t, j, job.change(t, jobs.Edit{Change: entropy.SpecChange{Set: set}}))
 		if digit != "c" { // the last edit is replayed on top of the cut
 			if _, err := j.Cut(bg, cutOfAll(t, j)); err != nil {
 				t.Fatal(err)

@@ -32,8 +32,8 @@ func BenchmarkHistory(b *testing.B) {
 			func(k *tracker) core.Change { return k.ack(b) },
 			func(k *tracker) core.Change {
 				l := k.lease()
-				return k.change(b, jobs.Complete{WorkerID: l.WorkerID, Eligible: 3, Completion: jobs.Completion{JobID: k.job.ID,
-					AssignmentID: l.AssignmentID, SpoolID: "spool-1", CompletionSeq: 1, Outcome: jobs.OutcomeSucceeded, ExitCode: new(0)}})
+				return k.change(b, jobs.Complete{WorkerID: l.WorkerID, Eligible: 3, JobID: k.job.ID,
+					AssignmentID: l.AssignmentID, SpoolID: "spool-1", CompletionSeq: 1, Outcome: jobs.OutcomeSucceeded, ExitCode: new(0)})
 			},
 		} {
 			for i, k := range trackers {

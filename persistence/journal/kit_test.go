@@ -83,10 +83,10 @@ func (k *tracker) ack(tb testing.TB) core.Change {
 
 func (k *tracker) succeed(tb testing.TB) core.Change {
 	l, code := k.lease(), 0
-	return k.change(tb, jobs.Complete{WorkerID: l.WorkerID, Eligible: 3, Completion: jobs.Completion{JobID: k.job.ID,
+	return k.change(tb, jobs.Complete{WorkerID: l.WorkerID, Eligible: 3, JobID: k.job.ID,
 		AssignmentID: l.AssignmentID, SpoolID: "spool-1", CompletionSeq: 1, Outcome: jobs.OutcomeSucceeded, ExitCode: &code,
 		Artifacts: []entropy.Artifact{{Name: "out.sum", SHA256: submitCmd(spec()).SpecHash, Size: 65}},
-		Usage:     &jobs.Usage{UserCPU: entropy.Duration(3 * time.Millisecond), MaxRSS: 4 << 20}}})
+		Usage:     &jobs.Usage{UserCPU: entropy.Duration(3 * time.Millisecond), MaxRSS: 4 << 20}})
 }
 
 func (k *tracker) lose(tb testing.TB) core.Change {

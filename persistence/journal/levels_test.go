@@ -51,7 +51,7 @@ func TestFeatureLabelsAreMigrated(t *testing.T) {
 		c.spec.Command = []string{"true"}
 		k := newTracker(fmt.Sprint("j", i))
 		if must(t, j, k.submit(t, c.spec)); c.spec.Name == "edited" {
-			must(t, j, k.change(t, jobs.Edit{EditRequest: entropy.EditRequest{Change: entropy.SpecChange{Set: entropy.JobSpec{Require: labels{"zone": "b"}}}}}))
+			must(t, j, k.change(t, jobs.Edit{Change: entropy.SpecChange{Set: entropy.JobSpec{Require: labels{"zone": "b"}}}}))
 			c.spec, cases[i].spec = k.job.Spec, k.job.Spec
 		}
 		old := c.spec.Demand()

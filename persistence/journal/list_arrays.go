@@ -137,7 +137,7 @@ func (q *RowQuery) addSets(ctx context.Context, c *conn, sets statement, queries
 	identify func(m *match, id string) string) ([]match, error) {
 	misses := 0
 	err := c.each(ctx, sets.sql, sets.args, func(row []driver.Value) error {
-		m := match{Row: Row{No: num(row[0]), Key: keyOf(row[3])}}
+		m := match{No: num(row[0]), Key: keyOf(row[3])}
 		belongs := statement{identify(&m, str(row[1])), []driver.Value{str(row[1])}}
 		at, _ := slices.BinarySearchFunc(found, m, q.compare)
 		switch {

@@ -85,7 +85,7 @@ func (q *RowQuery) compare(a, b match) int {
 
 // passed reports whether a row belongs to an earlier page.
 func (q *RowQuery) passed(m match) bool {
-	return q.After != 0 && q.compare(m, match{Row: Row{No: q.After, Key: q.AfterKey}}) <= 0
+	return q.After != 0 && q.compare(m, match{No: q.After, Key: q.AfterKey}) <= 0
 }
 
 // firstPage sorts rows, and returns those on the requested page.
@@ -113,7 +113,7 @@ func (r *Reader) findRows(ctx context.Context, c *conn, q *RowQuery) (found []ma
 			if key == nil {
 				key, err = runningFor(ctx, c, no, q.Now)
 			}
-			found = append(found, match{Row: Row{No: no, Key: keyOf(key)}, job: no})
+			found = append(found, match{No: no, Key: keyOf(key), job: no})
 			return err
 		}); err != nil {
 			return nil, err

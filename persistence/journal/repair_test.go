@@ -135,8 +135,8 @@ func TestRepairAfterALateResult(t *testing.T) {
 	if r, err := j.Cut(t.Context(), Cut{Upto: j.Seq()}); err != nil || r.Seq < upto {
 		t.Fatalf("%+v, %v", r, err)
 	}
-	must(t, j, k.change(t, jobs.Complete{WorkerID: l.WorkerID, Completion: jobs.Completion{JobID: "a",
-		AssignmentID: l.AssignmentID, SpoolID: "spool-1", CompletionSeq: 1, Outcome: jobs.OutcomeSucceeded, ExitCode: new(0)}}))
+	must(t, j, k.change(t, jobs.Complete{WorkerID: l.WorkerID, JobID: "a",
+		AssignmentID: l.AssignmentID, SpoolID: "spool-1", CompletionSeq: 1, Outcome: jobs.OutcomeSucceeded, ExitCode: new(0)}))
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}

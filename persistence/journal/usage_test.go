@@ -25,8 +25,8 @@ func TestUsageEqualsTheEventsAfterCutsAndRepair(t *testing.T) {
 			must(t, j, k.assign(t, "w", claim))
 			must(t, j, k.ack(t))
 			if k.now = k.now.Add(time.Duration(n+17) * time.Minute); n < failures {
-				must(t, j, k.change(t, jobs.Complete{WorkerID: "w", Completion: jobs.Completion{JobID: k.job.ID,
-					AssignmentID: k.lease().AssignmentID, Outcome: jobs.OutcomeFailed, Reason: entropy.ReasonExit}}))
+				must(t, j, k.change(t, jobs.Complete{WorkerID: "w", JobID: k.job.ID,
+					AssignmentID: k.lease().AssignmentID, Outcome: jobs.OutcomeFailed, Reason: entropy.ReasonExit}))
 				must(t, j, k.requeue(t))
 			}
 		}
@@ -91,8 +91,8 @@ func TestUsageOfAnAttemptThatOutlivesItsJob(t *testing.T) {
 	must(t, j, k.change(t, jobs.EndLease{AssignmentID: id, Cause: jobs.CauseWorkerLost, Silence: time.Second}))
 	must(t, j, k.change(t, jobs.Cancel{}))
 	k.now = started.Add(10 * time.Hour)
-	must(t, j, k.change(t, jobs.Complete{WorkerID: "w", Completion: jobs.Completion{JobID: k.job.ID, AssignmentID: id,
-		Outcome: jobs.OutcomeStopped, Usage: &jobs.Usage{Wall: entropy.Duration(10 * time.Hour)}}}))
+	must(t, j, k.change(t, jobs.Complete{WorkerID: "w", JobID: k.job.ID, AssignmentID: id,
+		Outcome: jobs.OutcomeStopped, Usage: &jobs.Usage{Wall: entropy.Duration(10 * time.Hour)}}))
 	cut := started.Add(5 * time.Hour)
 	before, err := j.Usage(t.Context(), service.UsageQuery{Until: cut})
 	wantCode(t, err, "")

@@ -24,7 +24,7 @@ func TestCheckJob(t *testing.T) {
 		"a large spec before a prune": {large, 65 << 20, false},
 		"a small spec before a prune": {entropy.JobSpec{}, 65 << 20, true},
 	} {
-		count := &usage{DiskUsage: service.DiskUsage{Unpruned: c.unpruned}}
+		count := &usage{Unpruned: c.unpruned}
 		m.accounts.account("ann").count, c.spec.Tenant = count, "ann"
 		if err := m.CheckJob(t.Context(), 0, &c.spec); (err == nil) != c.fits || count.total() != 0 {
 			t.Errorf("%s: %v, and %d bytes were charged", name, err, count.total())

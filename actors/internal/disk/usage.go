@@ -34,8 +34,8 @@ func newUsage(r *rows) *usage {
 	t := get[totals](r, totalKey)
 	return &usage{rows: r, content: map[string]int64{}, checkpoints: map[entropy.JobID]jobCheckpoints{}, links: map[link]int{},
 		specs: map[entropy.JobID]int64{}, unused: map[string]bool{},
-		DiskUsage: service.DiskUsage{Inputs: t.Inputs, Artifacts: t.Artifacts, Output: t.Output, Messages: t.Messages, Records: t.Records,
-			Unpruned: t.Unpruned, Changes: t.Changes}}
+		Inputs: t.Inputs, Artifacts: t.Artifacts, Output: t.Output, Messages: t.Messages, Records: t.Records,
+		Unpruned: t.Unpruned, Changes: t.Changes}
 }
 
 // contentSize returns the bytes that are counted for a blob.

@@ -43,7 +43,7 @@ func (s *Service) SaveState(ctx context.Context, id entropy.JobID, state jobs.Ac
 		invalid = entropy.Errorf(entropy.CodeTooLarge, "the state has more than the %d bytes that are allowed; the last saved one is kept", jobs.MaxMailBody)
 	}
 	err := cmp.Or(denied, invalid)
-	save := claims.Save{SaveState: jobs.SaveState{AssignmentID: attempt, Value: value, Through: state.Through}}
+	save := claims.Save{AssignmentID: attempt, Value: value, Through: state.Through}
 	if state.Ends != nil {
 		save.Ends = *state.Ends
 	}

@@ -235,9 +235,9 @@ func TestCommitFollowsTheMailbox(t *testing.T) {
 	a.put(nil, "1", "2")
 	a.want(a.commit(nil, jobs.TurnResult{Number: 3}), entropy.CodeConflict)
 	a.want(a.commit(nil, jobs.TurnResult{Number: 2}, jobs.TurnResult{Number: 3}, jobs.TurnResult{Number: 4}), entropy.CodeConflict)
-	a.want(a.change(&turnbox.Commit{Assignment: "other", TurnCommit: jobs.TurnCommit{Turns: []jobs.TurnResult{{Number: 2}}}}), entropy.CodeSuperseded)
+	a.want(a.change(&turnbox.Commit{Assignment: "other", Turns: []jobs.TurnResult{{Number: 2}}}), entropy.CodeSuperseded)
 	first := a.batch().Messages
-	a.must(a.change(&turnbox.Commit{Assignment: attempt, TurnCommit: jobs.TurnCommit{Error: "it failed"}}))
+	a.must(a.change(&turnbox.Commit{Assignment: attempt, Error: "it failed"}))
 	a.restart()
 	if again := a.batch().Messages; len(first) != 2 || len(again) != 1 || again[0].ID != first[0].ID || first[0].ID == first[1].ID {
 		t.Errorf("the batch %+v is %+v after a failure; want its first turn alone, with the same ID", first, again)
@@ -313,7 +313,7 @@ func TestEndedActorRejectsItsMessages(t *testing.T) {
 	}
 	a.command(jobs.Cancel{})
 	a.want(a.tryPut(nil, "0"), entropy.CodeUnavailable)
-	a.command(jobs.Complete{WorkerID: "w", Completion: jobs.Completion{JobID: "a", AssignmentID: attempt, Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonCancel}})
+	a.command(jobs.Complete{WorkerID: "w", JobID: "a", AssignmentID: attempt, Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonCancel})
 	if err := a.tryPut(nil, "0"); !errors.Is(err, turnbox.ErrEnded) {
 		t.Errorf("a message to an ended actor: %v", err)
 	}

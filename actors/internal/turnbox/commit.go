@@ -95,7 +95,7 @@ func (b *Box) commit(c *jobs.TurnCommit, now time.Time) (*jobs.MailAttrs, error)
 	if len(c.Turns) > waiting {
 		return nil, entropy.Errorf(entropy.CodeConflict, "the commit has %d turns, but job %s has %d waiting messages", len(c.Turns), j.ID, waiting)
 	}
-	d := &draft{Commit: turnlog.Commit{Inbox: j.ActorRecord().TurnRecord().Inbox, Error: c.Error}, job: j, now: now}
+	d := &draft{Inbox: j.ActorRecord().TurnRecord().Inbox, Error: c.Error, job: j, now: now}
 	event := &jobs.MailAttrs{Number: j.Mail().Done, Turn: &turnlog.Attrs{Commit: &d.Commit}}
 	for i := range waiting {
 		m, err := b.at(i)

@@ -76,7 +76,7 @@ func (y *yard) claim(w entropy.WorkerID) entropy.JobID {
 // fail fails a running job, and requeues it.
 func (y *yard) fail(id entropy.JobID) {
 	l := y.jobs[id].Lease
-	y.do(y.jobs[id], jobs.Complete{WorkerID: l.WorkerID, Completion: jobs.Completion{JobID: id, AssignmentID: l.AssignmentID, Outcome: jobs.OutcomeFailed}})
+	y.do(y.jobs[id], jobs.Complete{WorkerID: l.WorkerID, JobID: id, AssignmentID: l.AssignmentID, Outcome: jobs.OutcomeFailed})
 	y.now = y.now.Add(2 * time.Second)
 	y.do(y.jobs[id], jobs.Wake{})
 }

@@ -46,7 +46,7 @@ func (y *yard) serve(w entropy.WorkerID) []planner.Choice {
 func (y *yard) end(id entropy.JobID, outcome jobs.Outcome, took time.Duration) {
 	l := y.jobs[id].Lease
 	y.do(y.jobs[id], jobs.Complete{WorkerID: l.WorkerID,
-		Completion: jobs.Completion{AssignmentID: l.AssignmentID, Outcome: outcome, Usage: &jobs.Usage{Wall: entropy.Duration(took)}}})
+		AssignmentID: l.AssignmentID, Outcome: outcome, Usage: &jobs.Usage{Wall: entropy.Duration(took)}})
 }
 
 func TestGrantsGrowWithSuccesses(t *testing.T) {

@@ -87,7 +87,7 @@ func (p *Planner) Waits(now time.Time) []jobs.Waiting {
 		}
 	}
 	if rest > 0 {
-		out = append(out, jobs.Waiting{State: entropy.Pending, Jobs: int64(rest), Hurdle: jobs.Hurdle{Code: Turn, Text: "queued behind other jobs"}})
+		out = append(out, jobs.Waiting{State: entropy.Pending, Jobs: int64(rest), Code: Turn, Text: "queued behind other jobs"})
 	}
 	slices.SortStableFunc(out, func(a, b jobs.Waiting) int { return cmp.Compare(b.Jobs, a.Jobs) })
 	return out

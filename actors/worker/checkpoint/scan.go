@@ -50,7 +50,7 @@ type scanned struct {
 // scan lists the checkpoint at dir/name, which is a file or a directory, and splits its files into chunks. The caller
 // must close the root field of the result.
 func scan(ctx context.Context, dir, name string, owner int, set settings, before int) (*scanned, error) {
-	s := &scanned{CheckpointManifest: jobs.CheckpointManifest{Format: jobs.CheckpointFormat}, owner: owner}
+	s := &scanned{Format: jobs.CheckpointFormat, owner: owner}
 	if err := s.open(dir, name); err != nil {
 		return nil, err
 	}

@@ -12,8 +12,8 @@ import (
 func TestSample(t *testing.T) {
 	m := newMachine(t, map[string]string{
 		"sys/bus/pci/devices/0000:03:00.0/gpu_busy_percent": "37\n", "sys/bus/pci/devices/0000:03:00.0/mem_info_vram_used": "4096\n"})
-	v := &Inventory{devices: []Device{{Device: jobs.Device{Vendor: NVIDIA, UUID: "GPU-a"}},
-		{Device: jobs.Device{Vendor: AMD, UUID: "amd"}, bus: "0000:03:00.0"}, {Device: jobs.Device{Vendor: AMD, UUID: "asleep"}, bus: "0000:04:00.0"}}}
+	v := &Inventory{devices: []Device{{Vendor: NVIDIA, UUID: "GPU-a"},
+		{Vendor: AMD, UUID: "amd", bus: "0000:03:00.0"}, {Vendor: AMD, UUID: "asleep", bus: "0000:04:00.0"}}}
 	m.smi(`GPU-a, 2, 98
 GPU-mig, 1, [N/A]
 GPU-denied, [Insufficient Permissions], [N/A]

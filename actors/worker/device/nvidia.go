@@ -14,7 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -116,7 +115,7 @@ func (f *Finder) rows(out string) (gpus []Device, complaints map[string]string) 
 			}
 			continue
 		}
-		d := Device{Device: jobs.Device{Vendor: NVIDIA}}
+		d := Device{Vendor: NVIDIA}
 		for i, v := range values {
 			d.setField(f.fields[i], v)
 		}

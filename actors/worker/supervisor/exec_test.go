@@ -39,7 +39,7 @@ func beside(t *testing.T, e *Engine, command ...string) *execClient {
 	go c.peer.Serve(near)
 	go func() {
 		defer close(c.served)
-		e.exec(t.Context(), far, &execBody{TunnelOrder: jobs.TunnelOrder{AssignmentID: "a", Exec: &jobs.Exec{Command: command}}})
+		e.exec(t.Context(), far, &execBody{AssignmentID: "a", Exec: &jobs.Exec{Command: command}})
 	}()
 	t.Cleanup(func() { r.Close(); c.leave() })
 	return c

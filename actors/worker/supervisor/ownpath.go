@@ -19,8 +19,8 @@ func (d *directory) openView(c *jobs.Completion, log *workspace.Log) (err error)
 	}
 	job := d.place.jobEnvironment(d.view)
 	conf := ownpath.Config{
-		Local: exported.Local{As: &it.As, InCopy: !it.inPlace(), Home: job.Account.Home, Temp: d.place.temp, Path: workerPath()},
-		Spec:  spec, Worker: it.Worker, Workspace: d.place.dir, Project: d.place.plan.Project, Placed: d.placed, Alias: d.place.shared,
+		As: &it.As, InCopy: !it.inPlace(), Home: job.Account.Home, Temp: d.place.temp, Path: workerPath(),
+		Spec: spec, Worker: it.Worker, Workspace: d.place.dir, Project: d.place.plan.Project, Placed: d.placed, Alias: d.place.shared,
 		Allowed: it.OwnPath, NoNewPrivs: it.Limits.Tame || d.e.noNewPrivs, Reserved: append(d.e.ownDirs(), filepath.Dir(d.place.setupTemp), d.place.shared),
 		Print: func(line string) { d.console.notef(log, "%s", line) },
 	}
@@ -50,7 +50,7 @@ func prepareSetup(p *place, inCopy bool, c *jobs.Completion) error {
 	if !inCopy || spec.Cwd != p.plan.Setup.Environment.Source() { // activation must see the job's search paths
 		return nil
 	}
-	return viewError(ownpath.PrepareSetup(ownpath.Config{Local: exported.Local{As: &it.As, Home: p.home()},
+	return viewError(ownpath.PrepareSetup(ownpath.Config{As: &it.As, Home: p.home(),
 		Spec: spec, Worker: it.Worker, Workspace: p.dir, Project: p.plan.Project}, spec.Cwd, c))
 }
 

@@ -57,7 +57,7 @@ type run struct {
 
 // newRun returns a run of a copy of item, in the workspace dir. The caller sets its clock.
 func newRun(e *Engine, item *StartItem, dir workspace.Dir, m *meter.Meter) *run {
-	r := &run{e: e, item: *item, meter: m, stopState: stopState{halted: make(chan struct{})}}
+	r := &run{e: e, item: *item, meter: m, halted: make(chan struct{})}
 	it, at, stop := &r.item, &r.place, &r.stopState
 	r.place = place{e: e, item: it, dir: dir}
 	r.shortage = shortage{e: e, assignment: &it.Assignment, clock: &r.clock, halted: r.halted}
@@ -109,7 +109,7 @@ func writeMarker(as runas.Account, write func() error) {
 	done := make(chan error, 1)
 	go func() { done <- as.Do(write) }()
 	select {
-	case <-done:
+	case <-done: //nolint:errcheck // a marker is written on a best-effort basis
 	case <-time.After(markerTimeout):
 	}
 }

@@ -32,7 +32,7 @@ type Account struct {
 
 // WithPassword returns an account that authenticates with a password.
 func WithPassword(name string, role bus.Role, commands ...string) Account {
-	return Account{Credential: bus.Credential{Name: name, Role: role, Commands: commands}, Password: "password-of-" + name}
+	return Account{Name: name, Role: role, Commands: commands, Password: "password-of-" + name}
 }
 
 // WithNkey returns an account that authenticates with a new nkey.
@@ -44,7 +44,7 @@ func WithNkey(tb testing.TB, name string, role bus.Role, commands ...string) Acc
 	check(tb, err)
 	public, err := pair.PublicKey()
 	check(tb, err)
-	return Account{Credential: bus.Credential{Name: name, Role: role, Commands: commands, PublicKey: public}, Seed: string(seed)}
+	return Account{Name: name, Role: role, Commands: commands, PublicKey: public, Seed: string(seed)}
 }
 
 // Cluster is a test cluster of three NATS servers.

@@ -49,12 +49,12 @@ after: [prep, "old:end", {job: "a b", on: success}]
 `)
 	at := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
 	want := jobfile.Job{ID: "train-1", Hold: true, Array: jobfile.Range{Spec: &entropy.ArraySpec{First: 2, Last: 9}}, Replace: "%", Inputs: []string{"data", "x.txt"}, Line: 3,
-		After: []jobfile.After{{Dependency: entropy.Dependency{Job: "prep"}}, {Dependency: entropy.Dependency{Job: "old", On: "end"}}, {Dependency: entropy.Dependency{Job: "a b"}}},
-		JobSpec: entropy.JobSpec{Name: "train", Command: []string{"python3", "train.py", "5", "true", "1.50", "~"}, Env: map[string]string{"EPOCHS": "10", "DEBUG": "no", "EMPTY": ""},
-			Resources: entropy.Resources{"cpu": 2000, "mem": 64 << 30 * 1000, "gpu": 500},
-			AnyOf:     []entropy.Need{{Require: map[string]string{"gpu": "h100"}}, {Require: map[string]string{"gpu": "a100"}, Resources: entropy.Resources{"gpu": 2000}}},
-			Retry:     entropy.RetryPolicy{MaxAttempts: 5, Backoff: entropy.Duration(10 * time.Second), NonRetryable: []int{3, 4}}, RunTimeout: entropy.Duration(90 * time.Minute),
-			QueueTimeout: entropy.Duration(90 * time.Second), NotBefore: &at, Payload: []byte(`{"a":[1,"2",null,true],"b":{"c":0.1}}`), Priority: -3, Preemptible: true}}
+		After: []jobfile.After{{Job: "prep"}, {Job: "old", On: "end"}, {Job: "a b"}},
+		Name:  "train", Command: []string{"python3", "train.py", "5", "true", "1.50", "~"}, Env: map[string]string{"EPOCHS": "10", "DEBUG": "no", "EMPTY": ""},
+		Resources: entropy.Resources{"cpu": 2000, "mem": 64 << 30 * 1000, "gpu": 500},
+		AnyOf:     []entropy.Need{{Require: map[string]string{"gpu": "h100"}}, {Require: map[string]string{"gpu": "a100"}, Resources: entropy.Resources{"gpu": 2000}}},
+		Retry:     entropy.RetryPolicy{MaxAttempts: 5, Backoff: entropy.Duration(10 * time.Second), NonRetryable: []int{3, 4}}, RunTimeout: entropy.Duration(90 * time.Minute),
+		QueueTimeout: entropy.Duration(90 * time.Second), NotBefore: &at, Payload: []byte(`{"a":[1,"2",null,true],"b":{"c":0.1}}`), Priority: -3, Preemptible: true}
 	if len(got) != 1 || !reflect.DeepEqual(got[0], want) {
 		t.Errorf("read %+v\nwant %+v", got[0], want)
 	}

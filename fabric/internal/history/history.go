@@ -184,7 +184,7 @@ func (k *Keeper) begin(j *entropy.Job, a *entropy.Attempt) {
 	}
 	k.last++
 	s := &stint{worker: a.WorkerID, start: *a.StartedAt,
-		Stint: jobs.Stint{Tenant: j.TenantName(), ID: k.last, Lane: lane, From: *a.StartedAt, Jobs: 1, Job: j.ID, Name: title(j)}}
+		Tenant: j.TenantName(), ID: k.last, Lane: lane, From: *a.StartedAt, Jobs: 1, Job: j.ID, Name: title(j)}
 	if t := k.interrupted[j.ID]; t != nil {
 		s.After = t.ID
 		delete(k.interrupted, j.ID)

@@ -61,7 +61,7 @@ func (x *news) add(row *analysis.LedgerEntry, now time.Time) {
 		}
 		return
 	}
-	a := &incident.Alarm{Deviation: entropy.Deviation{ID: e.ID, EntityID: e.EntityID, CorrelationID: e.CorrelationID}, EventTags: e.Tags, Received: row.ReceivedAt}
+	a := &incident.Alarm{ID: e.ID, EntityID: e.EntityID, CorrelationID: e.CorrelationID, EventTags: e.Tags, Received: row.ReceivedAt}
 	if recent && !imports.Repeats(&e, incident.MaxAge) && json.Unmarshal(e.Attrs, &a.DeviationAttrs) == nil && a.Bounded && !a.Muted &&
 		!incident.LeftToPeers(e.EntityID, e.CorrelationID, a.Step, a.Channel) {
 		x.raised = append(x.raised, problems.OfDeviation(a))

@@ -166,7 +166,7 @@ func (l *lab) setStatus(all ...service.Alarm) { l.change(func() { l.status = all
 
 func (l *lab) setWorker(state jobs.WorkerState, returns ...time.Time) {
 	l.change(func() {
-		l.workers = []entropy.WorkerInfo{{Worker: jobs.Worker{ID: "w", State: state, LostAt: new(time.Now()), Returns: returns}}}
+		l.workers = []entropy.WorkerInfo{{ID: "w", State: state, LostAt: new(time.Now()), Returns: returns}}
 	})
 }
 

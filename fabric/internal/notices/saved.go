@@ -10,7 +10,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/core"
-	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/fabric/internal/problems"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
@@ -117,7 +116,7 @@ func (x *oldIncident) problem() problems.Problem {
 	first := &x.Alarms[0]
 	v, f := &first.Value, first.Value.Fields
 	if v.Kind == "lost" {
-		return problems.OfLoss(&entropy.WorkerInfo{Worker: jobs.Worker{ID: entropy.WorkerID(f["worker"]), LostAt: &x.Began}}, x.Began)
+		return problems.OfLoss(&entropy.WorkerInfo{ID: entropy.WorkerID(f["worker"]), LostAt: &x.Began}, x.Began)
 	}
 	a := incident.Alarm{EventTags: map[string]string{"tenant": v.Tenant, "worker": f["worker"]}}
 	a.EntityID, a.Step, a.Channel = cmp.Or(f["entity"], core.Entity(core.KindWorker, f["worker"])), f["step"], cmp.Or(f["channel"], v.Kind)

@@ -51,7 +51,7 @@ type survey struct {
 // jobs and actions. If one check fails, it is listed in the result's Unchecked field, and the other checks still run.
 func (o *Overview) Attention(ctx context.Context, status *entropy.Status) service.Attention {
 	s := &survey{Overview: o, tenant: core.PrincipalFrom(ctx).Within(), list: o.conf.Problems.Of(ctx, status),
-		Attention: service.Attention{Concerns: []service.Concern{}, Anomalies: []analysis.DeviationGroup{}, Unchecked: []string{}}}
+		Concerns: []service.Concern{}, Anomalies: []analysis.DeviationGroup{}, Unchecked: []string{}}
 	s.dismissed, _ = o.dismissed() // without the file, dismissed concerns are shown again
 	for _, alarm := range status.AlarmDetails {
 		s.add(service.Concern{Kind: service.ConcernAlarm, Key: "alarm:" + alarms.Key(alarm), Title: alarms.Line(alarm)})

@@ -88,7 +88,7 @@ func (s *survey) unrunnableOfTenant(ctx context.Context, summary []jobs.Waiting)
 		if i := slices.IndexFunc(found, func(w jobs.Waiting) bool { return w.Text == x.Summary }); i >= 0 {
 			found[i].Jobs += g.Count
 		} else {
-			found = append(found, jobs.Waiting{Job: g.Oldest, Jobs: g.Count, Hurdle: jobs.Hurdle{Text: x.Summary}})
+			found = append(found, jobs.Waiting{Job: g.Oldest, Jobs: g.Count, Text: x.Summary})
 		}
 	}
 	// Add the summary's example jobs that the loop above missed. They may be beyond maxExplained, or differ from the

@@ -74,7 +74,7 @@ func TestNeverBehindALongQueue(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = j.Close() })
 	l := &queueLab{journal: j}
-	summary := []jobs.Waiting{{Never: true, Job: "never-bob0", Jobs: 9, Hurdle: jobs.Hurdle{Text: "no such worker"}}}
+	summary := []jobs.Waiting{{Never: true, Job: "never-bob0", Jobs: 9, Text: "no such worker"}}
 	o := New(Config{Service: l, Journal: j.Reader})
 	check := func(cut bool, want ...string) {
 		t.Helper()
@@ -102,7 +102,7 @@ func TestNeverBehindALongQueue(t *testing.T) {
 	const both = "never and 1 other job can never run"
 	check(false, both)
 	l.submit(t, "ann", "varied", maxExplained, own)
-	summary = append(summary, jobs.Waiting{Never: true, Job: "varied999", Jobs: 9, Hurdle: jobs.Hurdle{Text: "another reason"}})
+	summary = append(summary, jobs.Waiting{Never: true, Job: "varied999", Jobs: 9, Text: "another reason"})
 	check(true, both, "varied can never run")
 }
 

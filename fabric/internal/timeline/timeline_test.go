@@ -83,8 +83,8 @@ func (w *world) timeline(t *testing.T, id string, now time.Time) *analysis.Timel
 }
 
 func alarm(entity, step, channel string, from, at time.Time, examples ...string) entropy.Deviation {
-	return entropy.Deviation{ID: at.String(), EntityID: entity, CorrelationID: "win:", Open: true, DeviationAttrs: analysis.DeviationAttrs{
-		Step: step, Channel: channel, At: at, Window: analysis.TimeWindow{From: from, To: at}, Bounded: true, Examples: examples}}
+	return entropy.Deviation{ID: at.String(), EntityID: entity, CorrelationID: "win:", Open: true,
+		Step: step, Channel: channel, At: at, Window: analysis.TimeWindow{From: from, To: at}, Bounded: true, Examples: examples}
 }
 
 func imported(entity, step, id string, at time.Time, attrs string) *entropy.Event {

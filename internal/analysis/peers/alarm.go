@@ -141,7 +141,7 @@ func (m *Monitor) Restore(events []entropy.Event, now time.Time) {
 		if last[key(e)] != i || e.Type != analysis.EntropyDeviation || json.Unmarshal(e.Attrs, &d) != nil || len(d.Why) == 0 {
 			continue
 		}
-		a := &alarm{Alarm: Alarm{Channel: d.Channel, Tenant: e.Tags["tenant"], Worker: entropy.WorkerID(e.Tags["worker"]), Why: d.Why[0], Muted: d.Muted},
+		a := &alarm{Channel: d.Channel, Tenant: e.Tags["tenant"], Worker: entropy.WorkerID(e.Tags["worker"]), Why: d.Why[0], Muted: d.Muted,
 			from: d.Window.From, raised: d.At, times: d.Repeats + 1, p: d.P, limit: d.Limit, n: int(d.N), examples: d.Examples,
 			assignment: entropy.AssignmentID(e.Tags["assignment"]), restart: e.Tags["restart"] == "true"}
 		var place **alarm

@@ -241,7 +241,7 @@ func (m *Monitor) accuse(r *record, f *finding, now time.Time) {
 	if r.loseAll(); s.failing != nil {
 		return
 	}
-	a := &alarm{Alarm: Alarm{Channel: entropy.ChannelFailing, Tenant: s.tenant.name, Worker: s.worker},
+	a := &alarm{Channel: entropy.ChannelFailing, Tenant: s.tenant.name, Worker: s.worker,
 		from: r.Strikes[0].At, p: f.p, limit: f.limit, n: f.attempts}
 	a.Why = fmt.Sprintf("%d of %d recent attempts%s failed on %s before the alarm, against %d of %d elsewhere",
 		f.failed, f.attempts, r.whose(), r.where(), f.peersFailed, f.peers)

@@ -56,7 +56,7 @@ func (m *Monitor) foundHasty(s *seat, k Work, p *pace, others time.Duration, pee
 		return
 	}
 	chance := fisher.Exact(leastRuns, leastRuns, 0, peers)
-	s.fast = &alarm{Alarm: Alarm{Channel: analysis.ChannelFast, Tenant: k.Tenant, Worker: s.worker}, from: now, p: chance, limit: chance, n: p.streak,
+	s.fast = &alarm{Channel: analysis.ChannelFast, Tenant: k.Tenant, Worker: s.worker, from: now, p: chance, limit: chance, n: p.streak,
 		examples: []string{"job/" + string(p.job)}}
 	s.fast.Why = fmt.Sprintf("jobs such as %s succeed on it within %s, while the same work has taken at least %s on other workers",
 		joblabel.Of(string(p.job), p.number, k.Name), p.longest().Round(time.Millisecond), rounded(others))

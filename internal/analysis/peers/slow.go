@@ -154,7 +154,7 @@ func (s *seat) slowAlarm(w *work) *alarm {
 }
 
 func (s *seat) newSlowAlarm(runs []timing, slowdown, p, limit float64) *alarm {
-	a := &alarm{Alarm: Alarm{Channel: entropy.ChannelSlow, Tenant: s.tenant.name, Worker: s.worker},
+	a := &alarm{Channel: entropy.ChannelSlow, Tenant: s.tenant.name, Worker: s.worker,
 		from: time.Unix(0, runs[0].start), p: p, limit: limit, n: len(runs)}
 	a.Why = fmt.Sprintf("its last %d jobs took %.1f times as long as the same work on other workers", len(runs), slowdown)
 	for i := range runs[:min(len(runs), maxExamples)] {

@@ -293,7 +293,7 @@ func (m *Monitor) raiseStuck(x *norm, now time.Time) {
 		}
 		x.alarmed++
 		p := x.chance()
-		a.stuck = &alarm{Alarm: Alarm{Channel: analysis.ChannelStuck, Tenant: a.key.Tenant, Worker: a.worker, Job: a.job.ID, Why: x.why(a, now)}, from: a.active(),
+		a.stuck = &alarm{Channel: analysis.ChannelStuck, Tenant: a.key.Tenant, Worker: a.worker, Job: a.job.ID, Why: x.why(a, now), from: a.active(),
 			p: p, limit: p, n: x.runs, examples: []string{"job/" + string(a.job.ID)}, assignment: a.id, restart: x.mayRestart(a)}
 		a.stuck.Label, a.stuck.name = labelOf(a.job), a.job.Spec.Name
 		m.raise(a.stuck, now)

@@ -60,8 +60,8 @@ func (p *Plane) hello() hello {
 	h := hello{State: r.State, Port: at.Port, Secure: p.cfg.Secure, Version: p.cfg.Version, LeaseTTL: p.cfg.LeaseTTL, Wants: p.cfg.Witness,
 		Stopping: p.stopping, Named: r.WitnessName, Reaches: r.Witness != "" && p.witnessID(r.WitnessName) == r.Witness,
 		Run: p.run, Unhealthy: p.health.problem(), Slow: p.stalls.has(2, crashWindow) && p.stalls.has(1, stallWindow),
-		History: p.history, Kept: p.kept, Settings: p.settings, Space: p.space, Hostname: p.hostname, YourName: r.Name}
-	h.Boot = p.boot
+		History: p.history, Kept: p.kept, Settings: p.settings, Space: p.space, Hostname: p.hostname, YourName: r.Name,
+		Boot: p.boot}
 	if !at.IP.IsUnspecified() {
 		h.Host = at.IP.String()
 	}

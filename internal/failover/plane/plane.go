@@ -193,7 +193,7 @@ func (p *Plane) runTerm(ctx, links context.Context) (err error) {
 // current returns the record. A control plane without a partner counts as alone.
 func (p *Plane) current() Record {
 	if p.record == nil {
-		return Record{State: failover.State{Role: failover.Alone}}
+		return Record{Role: failover.Alone}
 	}
 	return *p.record
 }

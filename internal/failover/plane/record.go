@@ -97,7 +97,7 @@ func (r Record) Write(dir string) error {
 
 // Joined returns the initial record of a standby that was invited by the control plane at the given address.
 func Joined(id, address string, secure bool, in core.StandbyInvitation) Record {
-	return Record{State: failover.State{ID: id, Role: failover.Behind, Partner: in.ID}, Secret: hex.EncodeToString(in.Secret), Address: address, Secure: secure}
+	return Record{ID: id, Role: failover.Behind, Partner: in.ID, Secret: hex.EncodeToString(in.Secret), Address: address, Secure: secure}
 }
 
 // Invite makes a new standby this plane's partner, replacing any earlier one.
@@ -126,7 +126,7 @@ func (p *Plane) invite(q core.StandbyJoin, byToken bool) (in core.StandbyInvitat
 		case r.Role == failover.Left || r.ID == "": // start a new pair, because any old one has been dissolved
 			secret := make([]byte, secretBytes)
 			_, _ = rand.Read(secret) // it never fails
-			*r = Record{State: failover.State{ID: rand.Text(), Role: failover.Alone}, Secret: hex.EncodeToString(secret)}
+			*r = Record{ID: rand.Text(), Role: failover.Alone, Secret: hex.EncodeToString(secret)}
 		case r.Role != failover.Alone || p.stream != nil && r.Partner != q.ID:
 			err = entropy.Errorf(entropy.CodeConflict, "this control plane already has a synchronous standby, at %s", r.Address).WithHint("stop that standby first")
 			return

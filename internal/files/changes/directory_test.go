@@ -49,7 +49,7 @@ func TestOnlyGivenFilesAreRemoved(t *testing.T) {
 		d.record.add("newer", fetched{version: old, ended: 4, owner: "slurm-4"})
 		d.record.add("stuck", fetched{version: old, ended: 1, owner: "../outside"}) // it cannot be moved there
 		for _, name := range []string{"shipped", "edited", "result", "newer", "stuck"} {
-			c := &change{Entry: shipped.Entry{Kind: kind, Path: name, Writer: "3", At: time.UnixMilli(3), Replaces: []string{old[:16]}}, from: new(entropy.Job)}
+			c := &change{Kind: kind, Path: name, Writer: "3", At: time.UnixMilli(3), Replaces: []string{old[:16]}, from: new(entropy.Job)}
 			if err := d.remove(t.Context(), c); (err != nil) != (name == "stuck") {
 				t.Errorf("%s: %v", name, err)
 			}
@@ -65,7 +65,7 @@ func TestConflictWithoutAFreeFolderFails(t *testing.T) {
 		files[fmt.Sprintf("job-2.%d.files/out", n)] = "earlier"
 	}
 	d := directoryWith(t, files)
-	c := &change{Entry: shipped.Entry{Kind: tree.File, Path: "out", SHA256: tree.Sum([]byte("new")), Writer: "2"}, from: new(entropy.Job)}
+	c := &change{Kind: tree.File, Path: "out", SHA256: tree.Sum([]byte("new")), Writer: "2", from: new(entropy.Job)}
 	if name, _, err := d.choose(t.Context(), c); err == nil {
 		t.Errorf("the file would overwrite %s", name)
 	}

@@ -71,7 +71,7 @@ func (s *remote) inOrder(ctx context.Context, jobs []*entropy.Job, load func(con
 
 // fileOf says where the content of a change is.
 func fileOf(c *change, dir string) download.File {
-	f := download.File{Artifact: entropy.Artifact{Name: c.Path}, Dir: dir, Modified: c.dated}
+	f := download.File{Name: c.Path, Dir: dir, Modified: c.dated}
 	switch from := c.Source; {
 	case c.Kind == tree.Link:
 		f.Target = c.Target

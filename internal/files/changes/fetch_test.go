@@ -143,7 +143,7 @@ func TestAReplacedResultIsKeptUnlessItCanBeFetchedAgain(t *testing.T) {
 			d := directoryWith(t, map[string]string{"out": "old"})
 			d.recovery = r.command
 			d.record.add("out", fetched{version: version, ended: 1, owner: "job-a", from: "a"})
-			if err := d.keepReplaced(t.Context(), &change{Entry: shipped.Entry{Path: "out", Replaces: []string{version[:16]}}}, version); err != nil {
+			if err := d.keepReplaced(t.Context(), &change{Path: "out", Replaces: []string{version[:16]}}, version); err != nil {
 				t.Fatal(err)
 			}
 			if c.kept {

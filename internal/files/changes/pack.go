@@ -92,7 +92,7 @@ type packing struct {
 }
 
 func (l *List) pack(ctx context.Context, dir string, packer tree.Packer, largeSums map[string]string) *Packed {
-	p := packing{Packed: Packed{list: l, dir: dir}, byHash: map[string]*blob{}, openSum: sha256.New(), largeSums: largeSums}
+	p := packing{list: l, dir: dir, byHash: map[string]*blob{}, openSum: sha256.New(), largeSums: largeSums}
 	if l.Problem != "" {
 		p.problem = errors.New(l.Problem)
 	}
@@ -180,7 +180,7 @@ func (p *packing) addBlob(sum string, files ...tree.Entry) {
 		return
 	}
 	last := &files[len(files)-1]
-	b := &blob{Blob: tree.Blob{SHA256: sum, Size: last.Offset + last.Size}, files: files}
+	b := &blob{SHA256: sum, Size: last.Offset + last.Size, files: files}
 	p.byHash[sum], p.blobs = b, append(p.blobs, b)
 }
 

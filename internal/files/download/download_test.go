@@ -98,7 +98,7 @@ func (p *plane) add(from Source, sizes ...int) (files []File) {
 	for i, size := range sizes {
 		b := make([]byte, size)
 		random.Read(b)
-		files = append(files, File{Artifact: entropy.Artifact{Name: fmt.Sprintf("dir/%s-%d", blob.Name, i), SHA256: tree.Sum(b), Size: int64(size), Mode: 0o644},
+		files = append(files, File{Name: fmt.Sprintf("dir/%s-%d", blob.Name, i), SHA256: tree.Sum(b), Size: int64(size), Mode: 0o644,
 			From: from, Offset: int64(len(content)), Dir: "dir"})
 		content = append(content, b...)
 	}

@@ -5,7 +5,6 @@ import (
 	"os"
 	"testing"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
@@ -26,7 +25,7 @@ func TestGivenUpDraft(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		d := &Draft{want: &File{Artifact: entropy.Artifact{Name: "out", SHA256: sum, Size: c.size}, Dir: "."}, dirs: &directories{root: root}, dir: root}
+		d := &Draft{want: &File{Name: "out", SHA256: sum, Size: c.size, Dir: "."}, dirs: &directories{root: root}, dir: root}
 		d.name = d.sibling("")
 		err = errors.Join(root.WriteFile("out", []byte("mine"), 0o600), root.WriteFile(d.name, []byte(c.arrived), 0o600))
 		if c.other != "" {

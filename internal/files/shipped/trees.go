@@ -48,7 +48,7 @@ func (s *State) Continue(writes []Entry, given, restored Index) State {
 func FromTree(e *tree.Entry, blobs []tree.Blob) Entry {
 	to := Entry{Kind: e.Kind, Path: e.Path, SHA256: e.SHA256, Target: e.Target, Modified: e.Modified}
 	if e.Kind == tree.File {
-		to.Source = &Source{Artifact: entropy.Artifact{Name: e.Path, SHA256: e.SHA256, Size: e.Size, Mode: e.Mode}, Offset: e.Offset, inTree: true}
+		to.Source = &Source{Name: e.Path, SHA256: e.SHA256, Size: e.Size, Mode: e.Mode, Offset: e.Offset, inTree: true}
 		if e.Size > 0 {
 			to.Source.blob = blobs[e.Blob]
 		}
@@ -179,7 +179,7 @@ func (open Reader) state(file *Source) (State, error) {
 }
 
 func blobSource(job entropy.JobID, sum string) *Source {
-	return &Source{Artifact: entropy.Artifact{Name: sum, SHA256: sum}, Job: job, inTree: true}
+	return &Source{Name: sum, SHA256: sum, Job: job, inTree: true}
 }
 
 // ReadTree reads the state that one node of an attempt delivered.

@@ -75,7 +75,7 @@ func hold(ctx context.Context, command []string, busy func() bool) error {
 	go func() { ended <- cmd.Wait() }()
 	for busy() {
 		select {
-		case <-ended:
+		case <-ended: //nolint:errcheck // standard error has the cause
 			return fmt.Errorf("%s %s: %s", command[0], command[1], bytes.TrimSpace(stderr.Bytes()))
 		case <-ctx.Done():
 			return nil

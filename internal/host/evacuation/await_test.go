@@ -30,7 +30,7 @@ func TestAwaitOrdered(t *testing.T) {
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			w := entropy.WorkerInfo{Worker: jobs.Worker{State: jobs.WorkerAlive, EvacuateBy: &by}}
+			w := entropy.WorkerInfo{State: jobs.WorkerAlive, EvacuateBy: &by}
 			_, err := Await(t.Context(), time.Second, Ordered(func(context.Context) (entropy.WorkerInfo, error) {
 				change(&w)
 				return w, nil

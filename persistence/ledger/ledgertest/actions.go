@@ -131,7 +131,7 @@ func (r *reference) actionStats(f analysis.ActionStatsFilter) (all []analysis.Ac
 		}
 		t := sums[pair{a.Command, a.Tenant}]
 		if t == nil {
-			t = &sum{ActionStats: analysis.ActionStats{Command: a.Command, Tenant: a.Tenant}, errors: map[string]uint64{}}
+			t = &sum{Command: a.Command, Tenant: a.Tenant, errors: map[string]uint64{}}
 			sums[pair{a.Command, a.Tenant}] = t
 		}
 		t.Requested++

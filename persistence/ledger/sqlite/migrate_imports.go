@@ -31,7 +31,7 @@ func addImports(ctx context.Context, tx *sql.Tx) error {
 			source := s.event().Source.System
 			if rows[source] == nil {
 				rows[source] = new(imports.Rows)
-				found = append(found, analysis.Import{ImportSpec: analysis.ImportSpec{File: earlierFile, Source: source}, StartedAt: time.UnixMicro(s.received)})
+				found = append(found, analysis.Import{File: earlierFile, Source: source, StartedAt: time.UnixMicro(s.received)})
 			}
 			rows[source].Add(s.row)
 		}

@@ -33,7 +33,7 @@ func newConfig(t *testing.T) Config {
 	must(t, err)
 	plan := new(workspace.Plan)
 	must(t, dir.SavePlan(plan))
-	return Config{Attempt: Attempt{Assignment: a, As: new(runas.Account)}, Source: Source{Aside: "aside"}, Workspace: dir, Plan: plan}
+	return Config{Assignment: a, As: new(runas.Account), Aside: "aside", Workspace: dir, Plan: plan}
 }
 
 func write(t *testing.T, name, text string) {

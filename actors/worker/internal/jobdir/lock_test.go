@@ -29,7 +29,7 @@ func (overdueClock) Silence() time.Duration { return time.Hour }
 // afterLoss returns an attempt of an ordinary job whose previous attempt was lost.
 func afterLoss(t *testing.T) *Holder {
 	a := &jobs.Assignment{JobID: "j", Attempt: 2, LostLocks: []string{"j"}, Spec: entropy.JobSpec{Cwd: t.TempDir()}}
-	return &Holder{Attempt: Attempt{Assignment: a, Worker: "w", As: new(runas.Account)}, Clock: overdueClock{}, Log: slog.New(slog.DiscardHandler)}
+	return &Holder{Assignment: a, Worker: "w", As: new(runas.Account), Clock: overdueClock{}, Log: slog.New(slog.DiscardHandler)}
 }
 
 func TestStopEndsTheWaitForALock(t *testing.T) {

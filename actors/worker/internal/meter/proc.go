@@ -80,7 +80,7 @@ func parseStat(pid int, text []byte) (process, bool) {
 	}
 	return process{
 		pid: pid, parent: int(field[4]), started: field[22], faults: field[10] + field[12], resident: field[24] * int64(os.Getpagesize()),
-		counters: counters{user: time.Duration(field[14]+field[16]) * tick, system: time.Duration(field[15]+field[17]) * tick},
+		user: time.Duration(field[14]+field[16]) * tick, system: time.Duration(field[15]+field[17]) * tick,
 		own:      time.Duration(field[14]+field[15]) * tick,
 		helper:   bytes.HasSuffix(text[:end+1], []byte(" (srun)")),
 		discards: field[33]>>(unix.SIGCHLD-1)&1 == 1,

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/worker/internal/exported"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 )
@@ -53,7 +52,7 @@ func TestMentions(t *testing.T) {
 		{"cd ~/project", "PWD", false}, {"sh comment.sh", "PWD", false}, {"cat old.log", "PWD", false},
 	} {
 		spec := &entropy.JobSpec{Command: []string{"sh", "-c", c.command}, Env: map[string]string{c.variable: "/home/ann/proj"}}
-		v := &View{Config: Config{Local: exported.Local{As: new(runas.Account)}, Spec: spec, Workspace: dir}, dir: "/home/ann/proj"}
+		v := &View{As: new(runas.Account), Spec: spec, Workspace: dir, dir: "/home/ann/proj"}
 		if got := v.readMentions().names(v.dir); got != c.want {
 			t.Errorf("%q with %s: got %v, want %v", c.command, c.variable, got, c.want)
 		}

@@ -97,12 +97,18 @@ func move(from *os.Root, name string, to *os.Root, newName string) error {
 	if err := to.MkdirAll(path.Dir(newName), 0o755); err != nil {
 		return err
 	}
-	oldDir, oldErr := from.Open(path.Dir(name))
-	defer oldDir.Close()
-	newDir, newErr := to.Open(path.Dir(newName))
-	defer newDir.Close()
-	if err := cmp.Or(oldErr, newErr); err != nil || unix.Renameat(int(oldDir.Fd()), path.Base(name), int(newDir.Fd()), path.Base(name)) == nil {
+	oldDir, err := from.Open(path.Dir(name))
+	if err != nil {
 		return err
+	}
+	defer oldDir.Close()
+	newDir, err := to.Open(path.Dir(newName))
+	if err != nil {
+		return err
+	}
+	defer newDir.Close()
+	if unix.Renameat(int(oldDir.Fd()), path.Base(name), int(newDir.Fd()), path.Base(name)) == nil {
+		return nil
 	}
 	in, err := from.Open(name)
 	if err != nil {

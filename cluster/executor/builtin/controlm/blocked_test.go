@@ -19,7 +19,7 @@ func TestWaitBehindFailure(t *testing.T) {
 		"Wait Resource,Wait Resource,Wait Resource,Wait Resource,Ended OK":     4 + stuckPolls,
 	} {
 		states, looks := strings.Split(successor, ","), 0
-		_, err := (&api{Config: Config{Poll: entropy.Duration(1)}}).wait(t.Context(), &executor.Task{Log: slog.New(slog.DiscardHandler)}, map[string]any{}, func() ([]status, error) {
+		_, err := (&api{Poll: entropy.Duration(1)}).wait(t.Context(), &executor.Task{Log: slog.New(slog.DiscardHandler)}, map[string]any{}, func() ([]status, error) {
 			state := states[min(looks, len(states)-1)]
 			looks++
 			return []status{{Name: "Nightly", Type: "Folder", Status: "Executing"}, {Name: "Convert", JobID: "c", Status: endedBad}, {Name: "Publish", Status: state}}, nil

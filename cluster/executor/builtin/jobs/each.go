@@ -171,9 +171,9 @@ func (g *forEachRun) envelope(entity string) (json.RawMessage, error) {
 	envelope := struct {
 		entropy.Event
 		sendactor.Replay
-	}{Event: entropy.Event{ID: string(actions.EachID(g.of.ID, entity)),
+	}{ID: string(actions.EachID(g.of.ID, entity)),
 		TS: g.of.CreatedAt, Type: actions.ActionRequestedType, EntityID: entity, CorrelationID: cmp.Or(g.of.CorrelationID, string(g.of.ID)),
-		CausationID: string(g.of.ID), Source: entropy.Source{System: "entropy"}, Tags: g.of.Tags, Attrs: attrs}}
+		CausationID: string(g.of.ID), Source: entropy.Source{System: "entropy"}, Tags: g.of.Tags, Attrs: attrs}
 	if first := sendactor.ReplayOf(g.of.Request); first != "" {
 		envelope.First = string(actions.EachID(entropy.ActionID(first), entity))
 	}

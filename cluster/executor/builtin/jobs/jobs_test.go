@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/jobs"
 	"github.com/entropy-fabric/entropy/cluster/executor/executortest"
@@ -94,7 +93,7 @@ func (*fake) Bulk(context.Context, entropy.BulkRequest) (entropy.BulkReply, erro
 }
 
 func (f *fake) Action(_ context.Context, id entropy.ActionID) (entropy.ActionInfo, error) {
-	return entropy.ActionInfo{Action: actions.Action{ID: id}}, nil // the zero request time precedes every job's creation
+	return entropy.ActionInfo{ID: id}, nil // the zero request time precedes every job's creation
 }
 
 func (f *fake) SetWorker(ctx context.Context, id entropy.WorkerID, mode entropy.WorkerMode, op entropy.Operation) (entropy.WorkerInfo, error) {

@@ -259,11 +259,11 @@ func numbers(list string) ([]int, error) {
 }
 
 func cutLast(s, sep string) (before, after string, found bool) {
-	i := strings.LastIndex(s, sep)
-	if i < 0 {
+	before, after, ok := strings.CutLast(s, sep)
+	if !ok {
 		return s, "", false
 	}
-	return s[:i], s[i+len(sep):], true
+	return before, after, true
 }
 
 // withFile opens a file and calls f with its contents, decompressed and decoded as needed. Any error is returned as a

@@ -105,7 +105,7 @@ func getProject(ctx context.Context, c *download.Client, id entropy.JobID, proje
 	defer root.Close()
 	var files []download.File
 	for _, e := range m.Entries {
-		f := download.File{Artifact: entropy.Artifact{Name: e.Path, SHA256: e.SHA256, Size: e.Size, Mode: e.Mode},
+		f := download.File{Name: e.Path, SHA256: e.SHA256, Size: e.Size, Mode: e.Mode,
 			From: from, Offset: e.Offset, Dir: path.Dir(e.Path), Target: e.Target}
 		if e.Size > 0 {
 			f.Blob = download.Blob{Name: m.Blobs[e.Blob].SHA256, Size: m.Blobs[e.Blob].Size}

@@ -14,7 +14,7 @@ import (
 func TestNetChecks(t *testing.T) {
 	now := time.Now()
 	worker := func(name, host, version string) entropy.WorkerInfo {
-		return entropy.WorkerInfo{Worker: jobs.Worker{ID: entropy.WorkerID(name), State: jobs.WorkerAlive, Hostname: host, AgentVersion: version}}
+		return entropy.WorkerInfo{ID: entropy.WorkerID(name), State: jobs.WorkerAlive, Hostname: host, AgentVersion: version}
 	}
 	member := func(name, role string, state auth.MemberState, address, id string) auth.Member {
 		return auth.Member{NodeID: id, Name: name, Role: role, State: state, Address: address, RTT: entropy.Duration(time.Millisecond), Since: now}

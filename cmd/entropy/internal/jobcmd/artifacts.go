@@ -133,7 +133,8 @@ func listFiles(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 		list[i].aside = attempt == 0 && m.State != entropy.Succeeded
 	}
 	if attempt == 0 {
-		list = append(list, jobFiles{job: j, ref: cli.JobRef(j), late: changes.CheckMembers(j), partial: changes.CheckSucceeded(j, members)})
+		whole := jobFiles{job: j, ref: cli.JobRef(j), late: changes.CheckMembers(j), partial: changes.CheckSucceeded(j, members)}
+		list = slices.Concat(list, []jobFiles{whole})
 	}
 	if first := j.OriginalArray(); first != j.ID {
 		a.Notef("job %s retries part of an array; all results are those of job %s", cli.JobRef(j), cli.RefOf(ctx, service, first))

@@ -16,12 +16,12 @@ func TestSorter(t *testing.T) {
 	for c := range 100 {
 		at := time.Unix(int64(c), 0)
 		for _, step := range []string{"received", "approved", "shipped", "paid"} {
-			want = append(want, &Event{At: at, Case: fmt.Sprint(c), Step: step, Record: Record{Data: fmt.Append(nil, c, step)}})
+			want = append(want, &Event{At: at, Case: fmt.Sprint(c), Step: step, Data: fmt.Append(nil, c, step)})
 			at = at.Add(time.Duration(r.IntN(4)) * time.Second)
 		}
 	}
 	slices.SortStableFunc(want, Compare)
-	want = append(want, &Event{Record: Record{Wrong: "invalid"}})
+	want = append(want, &Event{Wrong: "invalid"})
 	for name, arrange := range map[string]func([]*Event){
 		"oldest first": func([]*Event) {},
 		"reversed":     slices.Reverse[[]*Event],

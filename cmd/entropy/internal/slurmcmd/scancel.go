@@ -25,7 +25,7 @@ type scancel struct {
 
 func scancelCommand(a *cli.App) *cobra.Command {
 	c := newCommand(a, "scancel [JOB…]", "Cancel or signal jobs", map[string]string{"jobname": "name", "cluster": "clusters"})
-	o := scancel{filter: filter{certain: true}}
+	o := scancel{certain: true}
 	s := c.Flags()
 	s.StringArrayVarP(&o.users, "user", "u", nil, "only jobs of this `USER`")
 	s.BoolVar(&o.me, "me", false, "only your jobs")

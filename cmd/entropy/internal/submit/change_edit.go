@@ -106,7 +106,7 @@ func (f Flags) changedInSamePlace(ctx context.Context, a *cli.App, j *entropy.Jo
 	if inPlace && again {
 		a.Notef("job %s runs in the directory itself, so new attempts see your files as they are", cli.JobRef(j))
 		next.Env = f.withoutOldShell(&next)
-		err = (&hereJob{flags: &f, spec: &next, Placement: Placement{App: a, Inform: a.Notef}}).export(ctx)
+		err = (&hereJob{flags: &f, spec: &next, App: a, Inform: a.Notef}).export(ctx)
 		f.noteVariables(a, sub.Spec.Env, &next)
 	}
 	return next, files, err

@@ -40,7 +40,7 @@ func (f *Flags) placeHere(ctx context.Context, a *cli.App, spec, old *entropy.Jo
 		return nil, cli.Usagef("--here cannot be combined with --cwd, --handler or a job of sbatch")
 	}
 	spec.Here, spec.Project = new(entropy.Here), nil
-	h := &hereJob{flags: f, spec: spec, old: old, Placement: Placement{Here: spec.Here, App: a, Nodes: 1, ShipFlag: "--project .", Inform: a.Notef}}
+	h := &hereJob{flags: f, spec: spec, old: old, Here: spec.Here, App: a, Nodes: 1, ShipFlag: "--project .", Inform: a.Notef}
 	if n := spec.Nodes; n != nil && !n.Share {
 		h.Nodes = n.Fewest()
 	}

@@ -31,7 +31,7 @@ type differences struct {
 // enclosing is a checkout around the directory that the user has not decided on, or "".
 func differencesOf(s *snapshot.Snapshot, start, enclosing string) *differences {
 	dir, _ := filepath.EvalSymlinks(s.Dir) // the listing has resolved it too
-	d := &differences{Copy: differs.Copy{Dir: WorkerPath(dir)}}
+	d := &differences{Dir: WorkerPath(dir)}
 	var paths, histories []string
 	for _, o := range s.Omissions(maxGlanced, "") {
 		switch covered := slices.ContainsFunc(o.Needs, func(above *snapshot.Omission) bool { return above.Files > 0 && !slices.Contains(above.Needs, o) }); {

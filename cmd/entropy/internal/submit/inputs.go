@@ -136,7 +136,7 @@ func gatherInput(ctx context.Context, path string) (Files, error) {
 		return nil, cli.Usagef("%s is not a regular file or a directory", abs)
 	}
 	sum, err := snapshot.HashFile(ctx, abs, info, snapshot.DefaultCacheDir())
-	return Files{{local: abs, Input: entropy.Input{Path: name, SHA256: sum, Size: info.Size(), Mode: uint32(info.Mode().Perm())}}}, err
+	return Files{{local: abs, Path: name, SHA256: sum, Size: info.Size(), Mode: uint32(info.Mode().Perm())}}, err
 }
 
 func gatherDir(ctx context.Context, abs, name string) (files Files, err error) {
@@ -149,10 +149,10 @@ func gatherDir(ctx context.Context, abs, name string) (files Files, err error) {
 	}
 	entries := s.Entries()
 	if len(entries) > maxListed || slices.ContainsFunc(entries, func(e tree.Entry) bool { return e.Kind == tree.Link }) {
-		return Files{{local: abs, dir: s, Input: entropy.Input{Path: name}}}, nil
+		return Files{{local: abs, dir: s, Path: name}}, nil
 	}
 	if len(entries) == 0 {
-		return Files{{local: abs, Input: entropy.Input{Path: name, Dir: true}}}, nil
+		return Files{{local: abs, Path: name, Dir: true}}, nil
 	}
 	for i, e := range entries {
 		in := entropy.Input{Path: name + "/" + e.Path, SHA256: e.SHA256, Size: e.Size, Mode: e.Mode, Dir: e.Kind == tree.Dir}

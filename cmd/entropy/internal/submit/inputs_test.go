@@ -50,7 +50,7 @@ func TestALargeUploadOutlastsAnOutage(t *testing.T) {
 		}
 		synctest.Test(t, func(t *testing.T) {
 			a := &cli.App{Stderr: io.Discard, Now: time.Now, Env: func(string) string { return "" }}
-			p, files := a.NewPatience(cli.SendPatience), Files{{local: local, Input: entropy.Input{Size: c.size}}}
+			p, files := a.NewPatience(cli.SendPatience), Files{{local: local, Size: c.size}}
 			err := files.Upload(t.Context(), a, failingUploads{code: c.code, until: time.Now().Add(c.lasts)}, p)
 			if (err == nil) != c.succeeds || p.Limit != cli.SendPatience {
 				t.Errorf("%+v: got %v, and then the limit %s", c, err, p.Limit)

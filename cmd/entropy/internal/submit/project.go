@@ -183,7 +183,7 @@ func (files Files) inTree(name string) *inputFile {
 		entries := f.dir.Entries()
 		for k := range entries {
 			if e := &entries[k]; e.Path == below || e.Kind == tree.Link && strings.HasPrefix(below, e.Path+"/") {
-				return &inputFile{local: filepath.Join(f.local, filepath.FromSlash(below)), entry: e, Input: entropy.Input{Path: name}}
+				return &inputFile{local: filepath.Join(f.local, filepath.FromSlash(below)), entry: e, Path: name}
 			}
 		}
 	}
