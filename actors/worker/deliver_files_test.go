@@ -216,11 +216,12 @@ type projectRun struct {
 	id         entropy.JobID
 	saw, wrote map[string]string
 	failed     bool
+	fetched    bool
 }
 
 // fetch checks that the job's versions arrive, that no edit that the job did not see is replaced, and that a note
 // names each file that is replaced or set aside. A replaced version must be recoverable as the notes say, unless it is an
-// edit that a successful job started from.
+// edit that a successful job started from. A failed job's version arrives only once.
 func (r *projectRun) fetch(t *testing.T, f *fabric, dir string) {
 	before := f.contents(dir)
 	_, notes, err := project.Fetch(t.Context(), f.sys, r.id, dir)
@@ -244,10 +245,12 @@ func (r *projectRun) fetch(t *testing.T, f *fabric, dir string) {
 			aside = aside || text == version && strings.HasSuffix(other, ".files/"+name) && noted("warning", other)
 		}
 		unedited := before[name] == r.saw[name]
-		if after[name] != version && (unedited || !aside) {
+		undone := r.failed && r.fetched && noted("changed or deleted since an earlier fetch", name)
+		if after[name] != version && (unedited || !aside) && !undone {
 			t.Fatalf("%s of %s did not arrive: %q; notes: %q", name, r.id, after, notes)
 		}
 	}
+	r.fetched = true
 }
 
 // recoverable reports whether a version of a file is at a path, or in a job, that the notes name.

@@ -116,7 +116,7 @@ func testInstalled(t *testing.T, python string) {
 	t.Helper()
 	tests := exec.CommandContext(await.Context(t, 3*time.Minute), python, "-B", "-m", "unittest", "discover", "-s", "tests")
 	tests.Env = append(os.Environ(), program.Variable+"="+program.Entropy(t), "ENTROPY_TEST_INSTALLED=1")
-	tests.Env = append(tests.Env, "PATH="+filepath.Dir(python)+":"+os.Getenv("PATH")) // jobs run the same python3
+	tests.Env = append(tests.Env, "PATH="+filepath.Dir(python)+":"+filepath.Dir(program.Entropy(t))+":"+os.Getenv("PATH")) // for jobs and fetch
 	run(t, tests)
 }
 

@@ -5,8 +5,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 // intel returns Intel's discrete GPUs. It skips integrated ones, which are on PCI bus 0.
@@ -16,8 +14,7 @@ func (f *Finder) intel() (list []Device) {
 		if strings.Contains(path.Base(card), "-") || f.read(card, "device/vendor") != "0x8086" { // names like card0-DP-1 are display connectors
 			continue
 		}
-		d := Device{bus: f.slot(card),
-			Device: jobs.Device{Vendor: Intel, Model: f.pciName("8086", f.read(card, "device/device"))}}
+		d := Device{bus: f.slot(card), Vendor: Intel, Model: f.pciName("8086", f.read(card, "device/device"))}
 		for _, file := range []string{"lmem_total_bytes", "device/tile0/physical_vram_size_bytes",
 			"device/tile0/memory/physical_vram_size_bytes", "device/memory_info/vram_total"} {
 			d.Memory = max(d.Memory, number(f.read(card, file)))

@@ -70,8 +70,9 @@ func eachAccount(t *testing.T, f func(s *series)) {
 	t.Run("temporary", func(t *testing.T) { guarded(t, test) })
 }
 
-// likeNew is a script that fails unless its directories are its own, private and empty.
-const likeNew = `for d in . "$TMPDIR/" "$ENTROPY_ARTIFACT_DIR"; do [ "$(stat -c %a:%u "$d")$(ls -A "$d")" = 700:$(id -u) ] || exit 1; done`
+// likeNew is a script that fails unless its directories are its own, private and empty, apart from an empty home.
+const likeNew = `for d in . "$TMPDIR/" "$ENTROPY_ARTIFACT_DIR"; do
+	[ "$(stat -c %a:%u "$d")$(find "$d" -mindepth 1 ! -name .home)" = 700:$(id -u) ] || exit 1; done`
 
 // proves S-4: directories are reused only by jobs of the same owner, and a temporary account only within an array.
 func TestWhoInheritsAPlace(t *testing.T) {
