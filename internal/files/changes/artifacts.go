@@ -122,7 +122,7 @@ func Place(ctx context.Context, service entropy.Service, dir string, jobs []*ent
 			}
 		}
 	}
-	all = f.pairCompanions(ctx, all, func(*change) bool { return false })
+	all = f.pairDatabases(ctx, all, func(*change) bool { return false })
 	f.dir.removeAll(ctx, all, f.unwritable.failed)
 	var present []Written
 	for _, c := range all {

@@ -48,7 +48,8 @@ type fetcher struct {
 	alike   []*change // files that the job rewrote with the content that is here
 	written []Written
 	refused []string // entries that are not allowed
-	apart   []string // see pairCompanions
+	apart   []string // the databases and logs that pairDatabases has set aside
+	ownLogs []string // the logs of the local databases that stay in their place
 	undone  []string // files of earlier jobs that the user has fetched, and then changed or deleted
 }
 
@@ -284,7 +285,7 @@ func (f *fetcher) plan(ctx context.Context, all []*change, keepUndone bool) (nee
 		return f.unwritable.refuses(&c.Entry)
 	})
 	undone := func(c *change) bool { return keepUndone && f.dir.undone(ctx, c) && (c.Failed || !f.askedWrote(c)) }
-	all = f.pairCompanions(ctx, all, undone)
+	all = f.pairDatabases(ctx, all, undone)
 	f.dir.removeAll(ctx, all, f.unwritable.failed)
 	for _, c := range all {
 		switch {
@@ -350,7 +351,8 @@ func (f *fetcher) summarize() {
 		f.Notef("warning: %s", text)
 	}
 	list("warning: job %s did not succeed, so its files may be incomplete", f.failed)
-	list("warning: these logs belong to another version of their database than yours, so they are set aside: %s", f.apart)
+	list("warning: your database has changed, so it was kept; the job's version is %s; to adopt it, copy those files together", f.apart)
+	list("warning: before you adopt another version of a database, delete your %s, which would undo or damage it", f.ownLogs)
 	list("warning: files from before a crash or a power cut may be half written, so they are in %s", f.lost)
 	list("the files that only earlier attempts wrote are in %s", f.earlier)
 	if f.Brief {

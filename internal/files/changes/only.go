@@ -7,9 +7,10 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
-// selected returns the changes and the contested paths that Observer.Only selects, with their companions. It also
+// selected returns the changes and the contested paths that Observer.Only selects, each database with its logs. It also
 // returns an error for a pattern that selects nothing.
 func (l *listing) selected() (all []*change, contested []shipped.Entry, err error) {
 	if all, contested = l.changes(); len(l.Only) == 0 {
@@ -30,7 +31,7 @@ func (l *listing) selected() (all []*change, contested []shipped.Entry, err erro
 		}
 		return skip
 	}
-	all = slices.DeleteFunc(all, func(c *change) bool { return skips(c.Path) && skips(principalOf(c.Path)) })
+	all = slices.DeleteFunc(all, func(c *change) bool { return skips(c.Path) && skips(tree.DatabaseOf(c.Path)) })
 	if i := slices.Index(used, false); i >= 0 {
 		err = entropy.Errorf(entropy.CodeNotFound, "none of the job's files matches %q", l.Only[i]).WithHint("list them with entropy fetch --list")
 	}

@@ -6,6 +6,7 @@
 package changes
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -80,7 +81,7 @@ func Scan(dir string, start *Start) (l List) {
 	delete(start.Entries, start.Removed)
 	missing := make(map[string]bool, len(start.Entries))
 	for name := range start.Entries {
-		missing[name] = true
+		missing[name] = start.touched(name)
 	}
 	for name, e := range start.Restored {
 		missing[name] = missing[name] || e.Kind != shipped.Gone
@@ -115,6 +116,7 @@ func Scan(dir string, start *Start) (l List) {
 		}
 	}
 	l.countRecreated()
+	l.completeDatabases(root, start)
 	l.Given = shipped.Index{}
 	for _, e := range l.Entries {
 		if old := start.Entries[e.Path]; old != nil {
@@ -126,6 +128,11 @@ func Scan(dir string, start *Start) (l List) {
 
 // MayDiffer reports whether a path is among those that [Scan] examines.
 func (s *Start) MayDiffer(name string) bool {
+	database := cmp.Or(tree.DatabaseOf(name), name)
+	return s.touched(name) || s.Touched[database] || slices.ContainsFunc(tree.LogSuffixes, func(suffix string) bool { return s.Touched[database+suffix] })
+}
+
+func (s *Start) touched(name string) bool {
 	for i := len(name); i > 0 && s.Touched != nil; i = strings.LastIndexByte(name[:i], '/') {
 		if s.Touched[name[:i]] {
 			return true
@@ -247,7 +254,7 @@ func (l *List) add(root *os.Root, name string, d fs.DirEntry, start *Start) erro
 // addFile lists a regular file, unless it is still the old one.
 func (l *List) addFile(root *os.Root, name string, d fs.DirEntry, old tree.Entry, start *Start) error {
 	info, err := d.Info()
-	if err != nil || start.generated(name, info) || old.Kind == tree.File && old.Size == info.Size() && start.untouched(name, info) {
+	if err != nil || start.generated(name, info) || leftByReader(root, name) || old.Kind == tree.File && old.Size == info.Size() && start.untouched(name, info) {
 		return err
 	}
 	if start.accept != nil {

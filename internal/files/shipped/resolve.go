@@ -50,8 +50,10 @@ func (w *Writes) Of(name string) []*Entry { return w.byPath[name] }
 func (w *Writes) Resolve(emit func(e Entry, from *Entry)) (contested []Entry) {
 	for _, name := range slices.Sorted(maps.Keys(w.byPath)) {
 		all := w.byPath[name]
-		slices.SortFunc(all, byAge)
 		kept, aside := resolve(all)
+		if kept != nil && kept.Kind == tree.File && w.databaseContested(name) {
+			kept, aside = nil, slices.DeleteFunc(unreplaced(all), func(e *Entry) bool { return e.Kind != tree.File })
+		}
 		for _, from := range aside {
 			if e := from.SetAside(); from.Kind != Gone && jobs.LocalPath(e.Path) && w.byPath[e.Path] == nil {
 				emit(e, from)
@@ -75,15 +77,24 @@ func (w *Writes) Resolve(emit func(e Entry, from *Entry)) (contested []Entry) {
 	return contested
 }
 
-// resolve takes the writes to one path, oldest first. It returns the one that stays there, if any, and those that contest it.
+// databaseContested reports whether a path belongs to a database of which the file or a log is contested.
+func (w *Writes) databaseContested(name string) bool {
+	return slices.ContainsFunc(tree.WithLogs(cmp.Or(tree.DatabaseOf(name), name)), func(other string) bool {
+		if other == name || len(w.byPath[other]) < 2 {
+			return false
+		}
+		kept, _ := resolve(w.byPath[other])
+		return kept == nil
+	})
+}
+
+// resolve takes the writes to one path, and sorts them by age. It returns the one that stays there, if any, and those that contest it.
 func resolve(all []*Entry) (kept *Entry, aside []*Entry) {
 	if len(all) == 1 {
 		return all[0], nil
 	}
+	slices.SortFunc(all, byAge)
 	rivals := unreplaced(all)
-	if len(rivals) == 0 { // possible if the hosts' clocks disagree
-		rivals = all
-	}
 	if i := slices.IndexFunc(rivals, func(e *Entry) bool { return e.Kind == tree.Dir }); i >= 0 { // the files in it need it
 		kept = rivals[i]
 		return kept, slices.DeleteFunc(slices.Clone(rivals), func(e *Entry) bool { return e.Kind == tree.Dir || e.Kind == Gone })
@@ -211,10 +222,14 @@ func unreplaced(all []*Entry) []*Entry {
 			}
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(e *Entry) bool {
+	left := slices.DeleteFunc(slices.Clone(all), func(e *Entry) bool {
 		withArray := followed[e.array] && !slices.Contains(e.Follows, e.array)
 		return withArray || len(followed) > 0 && followed[e.Mark()] || e.before(shipped[e.Version()])
 	})
+	if len(left) == 0 { // possible if the hosts' clocks disagree
+		return slices.Clone(all)
+	}
+	return left
 }
 
 // before reports whether e was written before the given time in Unix nanoseconds. It returns false if that time is 0.

@@ -3,6 +3,7 @@ package snapshot
 import (
 	"cmp"
 	"context"
+	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -84,7 +85,7 @@ func (w *walker) visit(at *place, d fs.DirEntry) error {
 	if tree.IsPartName(d.Name()) {
 		return nil
 	}
-	if w.project && w.excluded(at, local, name, d.IsDir() || isLink && isDir(local)) {
+	if w.project && !w.isLogOfShipped(name) && w.excluded(at, local, name, d.IsDir() || isLink && isDir(local)) {
 		if w.addLayout(local, name, d); d.Name() == "config" && path.Base(at.path) == ".git" {
 			w.addGitConfig(local, name)
 		}
@@ -112,6 +113,27 @@ func (w *walker) visit(at *place, d fs.DirEntry) error {
 		return err
 	}
 	return w.addFile(local, name)
+}
+
+// isLogOfShipped reports whether a path is a log of a SQLite or DuckDB database that is shipped. No rule excludes it, because
+// the database is incomplete without it. A directory's entries are sorted, so the database has been visited.
+func (w *walker) isLogOfShipped(name string) bool {
+	database := tree.DatabaseOf(name)
+	if database == "" || strings.HasSuffix(name, tree.IndexSuffix) {
+		return false
+	}
+	i := slices.IndexFunc(w.manifest.Entries, func(e tree.Entry) bool { return e.Path == database && e.Kind == tree.File })
+	if i < 0 {
+		return false
+	}
+	f, err := os.Open(w.sources[i].local)
+	if err != nil {
+		return false // hashing reports it
+	}
+	defer f.Close()
+	var header [16]byte
+	_, err = io.ReadFull(f, header[:])
+	return err == nil && (string(header[:]) == "SQLite format 3\x00" || string(header[8:12]) == "DUCK")
 }
 
 func isDir(local string) bool {

@@ -17,7 +17,7 @@ var foreignTexts = map[string][]string{
 	"actors/analyzer/rule/env.go":                 {"unknown name"},
 	"actors/worker/device/nvidia.go":              {"not a valid field", "[GPU "},
 	"actors/worker/internal/jobenv/images.go":     {"no such container"},
-	"actors/worker/supervisor/cause.go":           {"import main"},
+	"internal/files/snapshot/walk.go":             {"SQLite format"},
 	"clients/python/entropy_fabric/listing.py":    {"git-lfs"},
 	"clients/python/entropy_fabric/nats.py":       {"permissions violation"},
 	"cluster/bus/fit.go":                          {"insufficient storage"},
