@@ -55,6 +55,10 @@ func (c *ControlConfig) ownSetting(name string) (any, error) {
 	}
 	switch name {
 	case settings.Backup:
+		if b := c.Backup; b.To == "" && (b.Every != 0 || b.Keep != 0 || b.ScrubEvery != 0) {
+			return nil, entropy.Errorf(entropy.CodeInvalid, "a backup schedule requires --backup-to").
+				WithHint("give all the --backup- flags together, or none to keep the stored ones")
+		}
 		return c.Backup.stored(), nil
 	case settings.Executors:
 		return storedExecutors(c.Executors)

@@ -2,7 +2,6 @@ package fabric
 
 import (
 	"errors"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -142,15 +141,27 @@ func TestChangedBackupFlagsKeepTheInheritedAccess(t *testing.T) {
 	start(BackupConfig{To: b.To}, "", rotated)
 }
 
-func TestAForgottenFlagIsLogged(t *testing.T) {
-	var log strings.Builder
-	cfg := ControlConfig{DataDir: t.TempDir(), Backup: BackupConfig{To: t.TempDir()}, Logger: slog.New(slog.NewTextHandler(&log, nil))}
-	storeSettings(t, cfg)
-	cfg.Backup = BackupConfig{}
-	storeSettings(t, cfg)
-	storeSettings(t, cfg)
-	if got := log.String(); strings.Count(got, "is now off") != 1 || !strings.Contains(got, "--backup-to") {
-		t.Errorf("want one warning that names the flag, got %q", got)
+func TestBackupsEndOnlyWhenCleared(t *testing.T) {
+	dir, given := t.TempDir(), BackupConfig{To: t.TempDir(), Keep: -1}
+	for i, step := range []struct {
+		cfg  ControlConfig
+		want BackupConfig
+	}{
+		{ControlConfig{Backup: given}, given},
+		{ControlConfig{}, given},
+		{ControlConfig{}, given},
+		{ControlConfig{ClearSettings: []string{settings.Backup}}, BackupConfig{}},
+		{ControlConfig{}, BackupConfig{}},
+		{ControlConfig{Backup: given}, given},
+	} {
+		step.cfg.DataDir = dir
+		storeSettings(t, step.cfg)
+		if doc, err := settings.Read(dir); err != nil || step.cfg.backupInForce(doc) != step.want {
+			t.Errorf("start %d: %+v, %v", i, step.cfg.backupInForce(doc), err)
+		}
+	}
+	if _, err := (&ControlConfig{Backup: BackupConfig{Keep: -1}}).ownSetting(settings.Backup); err == nil {
+		t.Error("a schedule without a location is ignored")
 	}
 }
 

@@ -87,7 +87,7 @@ func (d *Document) store(name string, value json.RawMessage) {
 }
 
 // Offer applies this plane's own flag, and reports whether that changed the setting. A zero value means that the plane
-// has no such flag. Removing a flag clears the setting, unless another plane has changed it since.
+// has no such flag. Removing a flag clears the setting, unless another plane has changed it since. Only [None] ends the backups.
 func (d *Document) Offer(name string, value any) (changed bool) {
 	s, exists := d.Settings[name]
 	own := encode(value)
@@ -104,7 +104,7 @@ func (d *Document) Offer(name string, value any) (changed bool) {
 	}
 	s.Given[d.plane] = offered
 	d.Settings[name] = s
-	if offered == stored || offered != last && (own != nil || last == stored) {
+	if offered == stored || offered != last && (own != nil || last == stored && name != Backup) {
 		d.store(name, own)
 	}
 	return digest(d.Settings[name].Value) != stored

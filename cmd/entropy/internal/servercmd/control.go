@@ -154,7 +154,7 @@ address except loopback.
 
 The backup flags, --executors, --rules, --normalize and --witness are stored with the data,
 so a standby or a restored control plane inherits them. An empty value, as in --backup-to=,
-clears an inherited setting. See docs/operations/configuration.md.
+clears a setting; nothing else ends the backups. See docs/operations/configuration.md.
 
 It is safe to kill the control plane at any time: everything it has acknowledged is on disk.`
 
