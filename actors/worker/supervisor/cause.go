@@ -18,11 +18,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/longlog"
-	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
-// This file diagnoses problems that an exit code does not reveal: a full disk, an OOM kill, the source of a signal,
-// and leftover processes.
+// This file diagnoses problems that an exit code does not reveal: a full disk, an OOM kill, and the source of a signal.
 
 // signalWords explains the signals that a process receives as a result of its own actions.
 var signalWords = map[unix.Signal]string{
@@ -106,48 +104,6 @@ func counter(b []byte, name string) int64 {
 	return 0
 }
 
-// leftover is a process that a job left running.
-type leftover struct {
-	pid  int
-	name string
-}
-
-// named returns those of the processes that may still have had work to do.
-func named(pids []int) []leftover {
-	var list []leftover
-	for _, pid := range pids {
-		dir := "/proc/" + strconv.Itoa(pid)
-		name, err := os.ReadFile(dir + "/comm")
-		command, _ := os.ReadFile(dir + "/cmdline") // empty once the process has begun to exit
-		if p, _ := system.ProcessOf(pid); err == nil && !gone(pid) && !p.Exiting && !isPythonHelper(command) {
-			list = append(list, leftover{pid, strings.TrimSpace(string(name))})
-		}
-	}
-	return list
-}
-
-// isPythonHelper reports whether a command line is that of a helper of multiprocessing or joblib. These exit only after
-// the program that started them, so every correct program leaves them behind for a moment.
-func isPythonHelper(command []byte) bool {
-	return bytes.Contains(command, []byte(".resource_tracker import main")) || bytes.Contains(command, []byte("multiprocessing.forkserver import main"))
-}
-
-// describeLeftovers describes the processes that were killed because the job's main process exited.
-func describeLeftovers(list []leftover) string {
-	if len(list) == 0 {
-		return ""
-	}
-	names := make([]string, 0, 5)
-	for _, l := range list[:min(len(list), 4)] {
-		names = append(names, fmt.Sprintf("%s (pid %d)", l.name, l.pid))
-	}
-	if n := len(list) - 4; n > 0 {
-		names = append(names, fmt.Sprintf("%d more", n))
-	}
-	return "it left processes running, which were killed: " + strings.Join(names, ", ") +
-		"; a job ends when its first process exits, so make that process wait for the others"
-}
-
 // diagnosis gathers the evidence of why a run ended.
 type diagnosis struct {
 	item      *StartItem
@@ -156,7 +112,6 @@ type diagnosis struct {
 	hostKills *hostKills
 
 	memory    memoryCounters // when the run started, or its last execution ended; set under stop.mu
-	left      []leftover     // processes that outlived its leader
 	explained bool           // its completion needs no further diagnostics
 }
 
@@ -177,9 +132,6 @@ func (d *diagnosis) explainEnd(c *jobs.Completion, t *tree, h *launcher, lost er
 		} else {
 			c.Notes = append(c.Notes, full)
 		}
-	}
-	if left := describeLeftovers(d.left); left != "" {
-		c.Notes = append(c.Notes, left)
 	}
 	if h != nil {
 		if note := h.leave(&d.item.Assignment); note != "" {

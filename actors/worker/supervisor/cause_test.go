@@ -21,7 +21,6 @@ func TestEndsAreExplained(t *testing.T) {
 			"inner":  {`sh -c 'kill -9 $$'; exit $?`, "was killed by SIGKILL", ""},
 			"crash":  {"kill -SEGV $$", "it crashed", ""},
 			"enospc": {"echo 'cp: x: No space left on device' >&2; exit 1", "it reported running out of disk space: cp: x", ""},
-			"left":   {"sleep 600 & exit 0", "", "it left processes running, which were killed: "},
 			"stuck":  {"trap '' TERM; echo >ready; while :; do sleep 0.01; done", "was killed after the grace period", ""},
 		} {
 			it := sh(id, c.script)
@@ -37,20 +36,6 @@ func TestEndsAreExplained(t *testing.T) {
 			if got := x.Completion; !strings.Contains(got.Message, c.message) || !strings.Contains(strings.Join(got.Notes, "\n"), c.note) {
 				t.Errorf("%s: message %q, notes %q", id, got.Message, got.Notes)
 			}
-		}
-	})
-}
-
-// The helpers of Python's process pools outlive every program that uses them, which is no reason for a note.
-func TestPythonHelpersAreNotLeftovers(t *testing.T) {
-	everyWay(t, func(t *testing.T, e *Engine) {
-		script := `mkfifo ready never; exec 3<>ready
-			for m in joblib.externals.loky.backend.resource_tracker multiprocessing.resource_tracker multiprocessing.forkserver; do
-				sh -c 'echo >&3; read x <never' "from $m import main; main(3)" &
-				read x <&3
-			done`
-		if c := run1(t, e, sh("a", script)).Completion; c.Outcome != jobs.OutcomeSucceeded || strings.Contains(strings.Join(c.Notes, "\n"), "left processes") {
-			t.Errorf("outcome %s, notes %q", c.Outcome, c.Notes)
 		}
 	})
 }

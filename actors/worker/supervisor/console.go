@@ -36,6 +36,7 @@ type console struct {
 
 	output chan struct{} // closed when everything was read from the terminal; nil without one
 	theirs *os.File      // the process's end of the pipe or pty
+	pipe   uint64        // the inode of theirs, if it is a pipe
 	fed    chan struct{} // closed once input is ready, or it is known that no process will start
 	last   byte          // last byte of input
 }
@@ -118,7 +119,11 @@ func (c *console) connect(attr *syscall.ProcAttr, out *os.File) error {
 // open creates the console's pipe or pty. The caller holds mu.
 func (c *console) open(out *os.File) (err error) {
 	if !c.tty {
-		c.theirs, c.input, err = inputPipe()
+		var st unix.Stat_t
+		if c.theirs, c.input, err = inputPipe(); err == nil {
+			err = unix.Fstat(int(c.theirs.Fd()), &st)
+		}
+		c.pipe = st.Ino
 		return err
 	}
 	if c.input, c.theirs, err = openTerminal(c.rows, c.cols); err != nil {

@@ -132,6 +132,7 @@ type Engine struct {
 	account      account              // the default account for jobs
 	login        []container.Variable // see workerVariables
 	shortageWait time.Duration        // how long a run waits out a resource shortage
+	workTimeout  time.Duration
 
 	copying sync.Mutex
 	copied  bool // this executable has been copied for jobs to run; see ownFile
@@ -172,7 +173,7 @@ func OpenEngine(state string, log *slog.Logger) (*Engine, error) {
 func openEngine(state string, log *slog.Logger, by processTracker) (*Engine, error) {
 	e := &Engine{log: log, idle: make(chan struct{}), closing: make(chan struct{}), removal: make(chan entropy.AssignmentID, 1024), consoles: newConsoles()}
 	e.stopping, e.beginStop = context.WithCancel(context.Background())
-	e.shortageWait, e.ceiling = shortageWait, ownCeiling()
+	e.shortageWait, e.workTimeout, e.ceiling = shortageWait, workTimeout, ownCeiling()
 	e.grants = grantqueue.New(boottime.Now, func(items []StartItem, by time.Duration) error { _, err := e.startBy(items, by); return err })
 	var err error
 	if e.bootID, err = boottime.BootID(); err != nil {

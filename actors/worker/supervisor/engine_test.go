@@ -536,10 +536,10 @@ func TestChangingBackgroundProcessesAreEnded(t *testing.T) {
 	testenv.Integration(t)
 	everyWay(t, func(t *testing.T, e *Engine) {
 		var seq uint64
-		for i := range 20 {
+		for i := range 10 {
 			dir := t.TempDir()
 			it := sh(fmt.Sprint("a", i), `cd "$DIR"; mkfifo up
-				setsid sh -c 'sh -c "$AGAIN" & echo $$ >parent; echo $! >child; echo >up; eval "$AGAIN"' & read _ <up`)
+				setsid sh -c 'sh -c "$AGAIN" & echo $$ >parent; echo $! >child; echo >up; eval "$AGAIN"' & read _ <up; exit 1`)
 			it.Assignment.Spec.Env = map[string]string{"DIR": dir, "AGAIN": `test -d "$DIR" && exec sh -c "$AGAIN"`}
 			begin(t, e, it)
 			seq = nextExit(t, e, seq).Completion.CompletionSeq

@@ -22,7 +22,7 @@ const envExec = "ENTROPY_EXEC_ID"
 // hangupGrace is how long a command may take to exit after its client has disconnected.
 const hangupGrace = 2 * time.Second
 
-// execution is a command that runs beside a job, in a session of its own. Like a job, it ends when its first process exits.
+// execution is a command that runs beside a job, in a session of its own. It ends when its first process exits.
 type execution struct {
 	request *execBody
 	id      string

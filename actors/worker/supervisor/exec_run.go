@@ -54,7 +54,7 @@ func (r *run) commandStarted(ctx context.Context) bool {
 func (r *run) addExecution(x *execution, w *startRequest) (err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ended || r.killed {
+	if r.ended || r.leaderless || r.killed {
 		return errAttemptEnded
 	}
 	if g := r.tree.cgroup; g != nil {
@@ -74,7 +74,7 @@ func (r *run) addExecution(x *execution, w *startRequest) (err error) {
 func (r *run) removeExecution(x *execution) (stopping bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ended {
+	if r.ended || r.leaderless {
 		return true
 	}
 	r.setExecutions(slices.DeleteFunc(r.executions, func(other *execution) bool { return other == x }))

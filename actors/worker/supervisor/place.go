@@ -122,8 +122,8 @@ func (p *place) fillWorkspace() error {
 }
 
 // leftNoTrace reports whether another run may reuse this run's directories. Its logs must be complete.
-func (p *place) leftNoTrace(t *tree, left []leftover) bool {
-	return p.spare != nil && !t.killed && len(left) == 0 && p.e.spares.check(p.spare, (*pristine.Mark).Holds)
+func (p *place) leftNoTrace(t *tree) bool {
+	return p.spare != nil && !t.killed && p.e.spares.check(p.spare, (*pristine.Mark).Holds)
 }
 
 // leave offers the run's directories for reuse if they are untouched. Otherwise it removes TMPDIR and revokes

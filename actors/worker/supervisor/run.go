@@ -52,6 +52,8 @@ type run struct {
 	box        *box         // nil unless it runs in a container
 	batch      *batch.Job   // nil unless it is a batch job
 	executions []*execution // the commands that run beside it
+	leaderless bool         // its leader has exited
+	lingers    bool         // its other processes may still finish
 	over       bool         // its slot has been released, so it must not kill anything in that cgroup
 }
 
@@ -80,7 +82,7 @@ func (r *run) Term(reason entropy.Reason) {
 			r.interrupt()
 		}
 	}
-	if r.ended || r.reason != "" || r.tree != nil && r.e.children.ended(r.tree.leader) {
+	if r.ended || r.reason != "" || r.tree != nil && !r.lingers && r.e.children.ended(r.tree.leader) {
 		return
 	}
 	r.reason = reason
@@ -294,7 +296,7 @@ func (r *run) execute(x *spool.Exit) error {
 
 // listResults adds the files that the run has written to x. Its inputs were in place at the given time.
 func (r *run) listResults(x *spool.Exit, prepared time.Time) {
-	r.place.untouched = r.place.leftNoTrace(r.tree, r.diagnosis.left)
+	r.place.untouched = r.place.leftNoTrace(r.tree)
 	s := results{e: r.e, item: &r.item, place: &r.place, directory: &r.directory, stop: &r.stopState, contained: r.box != nil}
 	r.directory.copy.PreventLosses(&x.Completion)
 	if err := s.collect(x); err != nil {
@@ -446,12 +448,12 @@ func (r *run) wait(c *jobs.Completion) error {
 	pid := r.tree.leader
 	r.e.children.await(pid)
 	// The leader has exited but is not reaped, so its PID cannot be reused yet.
+	unfinished := r.linger()
 	r.mu.Lock()
 	r.ended = true
-	r.endExecutions()
 	reason := r.reason
 	if reason == "" && r.box == nil {
-		r.diagnosis.left = r.tree.sweep()
+		r.tree.sweep()
 	}
 	r.mu.Unlock()
 	status, usage, err := r.e.reap(r.starter.launcher, pid)
@@ -467,7 +469,9 @@ func (r *run) wait(c *jobs.Completion) error {
 			r.tree.kill()
 		}
 	})
-	describe(c, status, usage, err)
+	if describe(c, status, usage, err); unfinished != "" && c.Outcome == jobs.OutcomeSucceeded {
+		jobdir.Fail(c, unfinished)
+	}
 	if reason == "" && status.Signaled() && status.Signal() == unix.SIGKILL {
 		r.diagnosis.explained = r.starter.diedWithParent(c)
 	}
@@ -487,6 +491,24 @@ func (r *run) wait(c *jobs.Completion) error {
 		r.mu.Unlock()
 	}
 	return nil
+}
+
+// linger ends the commands beside the run, lets the processes that have outlived the leader finish, and describes any that took
+// too long. A container's processes end with its first one, and an interpreter has already delivered its results.
+func (r *run) linger() (problem string) {
+	r.mu.Lock()
+	r.leaderless = true
+	r.endExecutions()
+	r.lingers = r.reason == "" && r.box == nil && r.stdin == nil && r.tree.outlived()
+	r.mu.Unlock()
+	if !r.lingers {
+		return ""
+	}
+	l := lingering{tree: r.tree, as: &r.item.As, timeout: r.e.workTimeout, stopped: func() bool { return r.stopReason() != "" }}
+	if r.console != nil {
+		l.input = r.console.pipe
+	}
+	return l.await()
 }
 
 // describe fills in a completion from the leader's wait status and resource usage.

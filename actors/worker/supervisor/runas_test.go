@@ -137,7 +137,7 @@ func TestArtifactsOfOthers(t *testing.T) {
 			}
 		}
 		it := own(sh("a", `mkdir d; echo fine > d/key; mkfifo pipe; ln -s `+closed+`/key link; ln -s `+closed+` dir; echo up > ready; until [ -e go ]; do sleep 0.02; done
-			while :; do mv d e; ln -s `+closed+` d; rm d; mv e d; done & sleep 0.2`))
+			while :; do mv d e; ln -s `+closed+` d; rm d; mv e d; done & sleep 0.2; kill -9 $!`))
 		it.Assignment.Spec.Artifacts = []string{"**"}
 		begin(t, e, it)
 		scratch := e.root.Dir("a").Scratch()

@@ -14,7 +14,7 @@ type stopState struct {
 	mu      sync.Mutex // also guards the processes of the run
 	reason  entropy.Reason
 	killed  bool
-	ended   bool // the leader has exited, so the run's outcome is final
+	ended   bool // the leader has exited and no process lingers, so the run's outcome is final
 	builder *run // runs its setup or its call, and is stopped with it
 
 	unwanted  entropy.Reason     // why its artifacts are no longer needed, or ""

@@ -109,23 +109,25 @@ func (t *tree) kill() {
 	}
 }
 
-// sweep kills and returns the processes that outlived the leader. It is cheap if there are none. The leader must have
+// outlived reports whether other processes have outlived the leader. It is cheap if there are none. The leader must have
 // exited but not been reaped.
-func (t *tree) sweep() (left []leftover) {
-	switch {
-	case t.cgroup == nil:
-		if t.vacant = t.children.noOrphans(); !t.vacant {
-			left = named(t.orphans())
-		}
-		_ = unix.Kill(-t.leader, unix.SIGKILL) // awaitEnd finds the processes that left the group
-	case t.cgroup.outlives(t.leader):
-		left = named(t.cgroup.pids())
-		t.killed = true
-		t.cgroup.kill()
-	default:
-		t.vacant = true
+func (t *tree) outlived() bool {
+	if t.cgroup != nil {
+		t.vacant = t.vacant || !t.cgroup.outlives(t.leader)
+		return !t.vacant
 	}
-	return left
+	t.vacant = t.vacant || t.children.noOrphans()
+	return !t.vacant && len(t.orphans()) > 0
+}
+
+// sweep kills the processes that have outlived the leader, which must not have been reaped.
+func (t *tree) sweep() {
+	left := t.outlived()
+	if t.killed = t.killed || left; t.cgroup == nil {
+		_ = unix.Kill(-t.leader, unix.SIGKILL) // awaitEnd finds the processes that left the group
+	} else if left {
+		t.cgroup.kill()
+	}
 }
 
 // empty reports whether no process is left, and whether that answer is certain. The leader must have been reaped.

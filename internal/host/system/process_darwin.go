@@ -32,3 +32,7 @@ func environ(pid int) ([]byte, error) {
 }
 
 func awaitExit(pid int) { lookForExit(pid) }
+
+func activityOf(int) Activity { return Activity{} }
+
+func failed(int) bool { return false }

@@ -2,6 +2,8 @@ package system
 
 import (
 	"bytes"
+	"cmp"
+	"fmt"
 	"os"
 	"strconv"
 	"strings"
@@ -118,4 +120,32 @@ func readAtOnce(path string) ([]byte, error) {
 func awaitExit(pid int) {
 	for unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil) == syscall.EINTR {
 	}
+}
+
+func activityOf(pid int) (a Activity) {
+	dir := "/proc/" + strconv.Itoa(pid)
+	threads, _ := os.ReadDir(dir + "/task") // a process that has gone does nothing
+	for _, thread := range threads {
+		status, _ := os.ReadFile(dir + "/task/" + thread.Name() + "/status")
+		for line := range strings.Lines(string(status)) {
+			switch key, value, _ := strings.Cut(strings.TrimSpace(line), ":\t"); key {
+			case "Name":
+				a.Name = cmp.Or(a.Name, value)
+			case "State":
+				a.Busy = a.Busy || strings.HasPrefix(value, "R") || strings.HasPrefix(value, "D")
+			case "voluntary_ctxt_switches":
+				n, _ := strconv.ParseInt(value, 10, 64)
+				a.Wakeups += n
+			}
+		}
+	}
+	input, _ := os.Readlink(dir + "/fd/0")
+	_, _ = fmt.Sscanf(input, "pipe:[%d]", &a.Pipe)
+	return a
+}
+
+func failed(pid int) bool {
+	const exitCode = 49
+	f := statFields(pid)
+	return len(f) > exitCode && f[exitCode] != "0"
 }
