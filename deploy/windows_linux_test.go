@@ -135,8 +135,8 @@ func windowsFetchesIntoItsDirectory(l laptop) {
 		from.run(0, fmt.Sprintf("fetch own-%d", i), "!warning")
 		l.sh(fmt.Sprintf(`test "$(uniq out/large) $(cat out/ž) $(ls -A out | wc -l)" = '%d %[1]d 2'`, i))
 	}
-	l.run(0, "submit --wait --here --array 1-2 -- sh -c 'echo {} > log; echo {} > seed-{}'", "mixed in the top directory")
-	l.sh(`test "$(cat job-*.files/seed-* | sort | xargs)" = '1 2'`)
+	l.run(5, "submit --wait --here --array 1-2 -- sh -c 'echo {} > log; echo {} > seed-{}'", "log got different changes")
+	l.sh(`test "$(cat seed-* job-*.files/log | sort | xargs)" = '1 1 2 2' -a ! -e log`)
 }
 
 func windowsStartsBelowTheTop(l laptop) {

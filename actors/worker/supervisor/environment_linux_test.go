@@ -44,7 +44,7 @@ func TestContainedEnvironment(t *testing.T) {
 		if _, err := e.containers.images.Inspect(t.Context(), e.containers.client(rt), spec); err != nil {
 			t.Errorf("inspect an image without users: %v", err)
 		}
-		for _, want := range []string{`job\d+:x:.*:/entropy/tmp:`, `/dev/shm .*size=262144k`, `Max file size +1000000 `, `Max core file size +0 `, `Groups:.*4444`} {
+		for _, want := range []string{`job\d+:x:.*:/entropy/tmp/.home:`, `/dev/shm .*size=262144k`, `Max file size +1000000 `, `Max core file size +0 `, `Groups:.*4444`} {
 			if got := logOf(t, e, "a", "stdout"); !regexp.MustCompile(want).MatchString(got) {
 				t.Fatalf("no %s: %+v\n%s", want, x.Completion, got)
 			}
