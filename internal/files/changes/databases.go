@@ -41,25 +41,29 @@ func (l *List) completeDatabases(root *os.Root, start *Start) {
 	}
 	for database, modified := range databases {
 		for _, name := range tree.WithLogs(database) {
-			if i, ok := listed[name]; ok {
+			i, isListed := listed[name]
+			if old := start.Entries[name]; isListed && l.Entries[i].Kind == tree.File {
 				l.Entries[i].SHA256 = ""
-			} else if old := start.Entries[name]; old != nil && old.Kind == tree.File && !start.Live {
-				_ = l.touch(root, name, modified, start) // without it, a fetch compares with the project's version
+				if info := start.touch(root, name, l.Entries[i].Modified, modified); info != nil {
+					l.Entries[i].Modified = info.ModTime().UnixNano()
+				}
+			} else if !isListed && old != nil && old.Kind == tree.File {
+				if info := start.touch(root, name, 0, modified); info != nil {
+					_ = l.addFile(root, name, fs.FileInfoToDirEntry(info), tree.Entry{}, start) // without it, a fetch compares with the project's version
+				}
 			}
 		}
 	}
 }
 
-// touch lists an unchanged file as written at the given time. In an overlay, that also copies it to the job's own layer.
-func (l *List) touch(root *os.Root, name string, modified int64, start *Start) error {
-	if err := root.Chtimes(name, time.Time{}, time.Unix(0, modified)); err != nil {
-		return err
+// touch advances a file's modification time, or returns nil. With its old time, the file would pass for a version that the
+// job's rivals have replaced. In an overlay, touch also copies it to the job's own layer.
+func (s *Start) touch(root *os.Root, name string, from, to int64) fs.FileInfo {
+	if s.Live || from >= to || root.Chtimes(name, time.Time{}, time.Unix(0, to)) != nil {
+		return nil
 	}
-	info, err := root.Lstat(name)
-	if err != nil {
-		return err
-	}
-	return l.addFile(root, name, fs.FileInfoToDirEntry(info), tree.Entry{}, start)
+	info, _ := root.Lstat(name)
+	return info
 }
 
 func (s *Start) hasLog(database string) bool {
@@ -181,7 +185,7 @@ func (f *fetcher) leftBy(ctx context.Context, c *change, name string) string {
 	return absent
 }
 
-// clearLogs moves the local database aside with its logs before another version arrives, if one of those is from another run.
+// clearLogs moves the local database aside with its logs before another version arrives.
 func (f *fetcher) clearLogs(ctx context.Context, db *database) (err error) {
 	d, c := f.dir, db.main
 	differs := func(c *change) bool { return c.Kind == tree.File && d.version(ctx, c.Path) != c.SHA256 }
@@ -189,14 +193,14 @@ func (f *fetcher) clearLogs(ctx context.Context, db *database) (err error) {
 		return nil
 	}
 	versions, foreign := f.localLogs(ctx, c.Path), false
-	if index := c.Path + tree.IndexSuffix; leftByReader(d.root, index) { // a new connection must not share it with an open one
-		versions[index] = d.version(ctx, index)
-	}
 	for name, version := range versions {
-		foreign = foreign || version != f.leftBy(ctx, c, name) && !f.wrote(name, version)
+		foreign = foreign || version != f.leftBy(ctx, c, name) // otherwise an interrupted fetch has written it, or the job has kept it
 	}
 	if !foreign {
 		return nil
+	}
+	if index := c.Path + tree.IndexSuffix; leftByReader(d.root, index) { // a new connection must not share it with an open one
+		versions[index] = d.version(ctx, index)
 	}
 	owner, local := c.Owner()+".before", d.version(ctx, c.Path)
 	if old := d.record.latest[c.Path]; old.version == local && local != absent {
