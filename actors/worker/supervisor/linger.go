@@ -1,12 +1,16 @@
 package supervisor
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/entropy-fabric/entropy/actors/worker/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -15,8 +19,8 @@ import (
 const (
 	// workTimeout is how long processes may go on working after a run's first process has exited.
 	workTimeout = 5 * time.Minute
-	// filterTimeout is how long filters may sleep without waking. They may be waiting for a network.
-	filterTimeout = 30 * time.Second
+	// filterTimeout is how long filters may be idle. They may be waiting for a network, or be monitors that have inherited a pipe.
+	filterTimeout = 10 * time.Second
 
 	// Processes are idle if all of them sleep in most of so many samples, which take about half a second.
 	idleSamples    = 25
@@ -32,50 +36,76 @@ type lingering struct {
 	timeout time.Duration // see workTimeout
 	stopped func() bool
 
-	wakeups int64 // of all filters together
-	woke    time.Time
+	ended      []string // the names of the idle processes that are killed
+	unfinished string   // the name of a process that was still working at the timeout
 }
 
-// await returns when the processes have exited or are idle. If some are still working at the timeout, it describes that.
-// The leader must have exited but not been reaped.
-func (l *lingering) await() (problem string) {
+// await returns when the processes have exited or are idle, or at the timeout. The leader must have exited but not been reaped.
+func (l *lingering) await() {
 	failed := false // then only filters finish, because the others may be waiting for the leader in a busy loop
 	_ = l.as.Do(func() error { failed = system.Failed(l.tree.leader); return nil })
 	backoff, began := retry.Backoff{First: time.Millisecond, Max: sampleInterval}, time.Now()
-	for l.woke = began; ; {
+	for worked := began; ; {
 		var now sample
-		busy := 0
+		busy, name := 0, ""
 		for range idleSamples {
 			if l.stopped() || !l.tree.outlived() {
-				return ""
+				return
 			}
-			if now = l.sample(); now.busy {
-				busy++
+			if now = l.sample(); now.busy != "" {
+				busy, name = busy+1, now.busy
 			}
 			time.Sleep(backoff.Next())
 		}
 		idle := busy <= idleSamples/2
-		switch {
-		case now.filters == 0 && (idle || failed), idle && time.Since(l.woke) > filterTimeout:
-			return ""
-		case time.Since(began) > l.timeout:
-			return fmt.Sprintf("%s was still working %s after the job's first process had exited, and was killed; make that process wait for it",
-				now.name, human.Span(l.timeout))
-		case idle || failed:
-			for _, p := range now.others {
-				signalIf(p.pid, unix.SIGKILL, func() bool { q, _ := system.ProcessOf(p.pid); return q.Started == p.Started })
-				l.tree.killed = true
-			}
+		if !idle {
+			worked = time.Now()
 		}
+		if idle || failed {
+			l.kill(now.others)
+		}
+		switch {
+		case len(now.filters) == 0 && (idle || failed), time.Since(worked) > filterTimeout:
+			l.kill(now.filters)
+			return
+		case !idle && time.Since(began) > l.timeout:
+			l.unfinished = name
+			return
+		}
+	}
+}
+
+func (l *lingering) kill(list []namedProcess) {
+	for _, p := range list {
+		signalIf(p.pid, unix.SIGKILL, func() bool { q, _ := system.ProcessOf(p.pid); return q.Started == p.Started })
+		if l.tree.killed = true; p.name != "" && !slices.Contains(l.ended, p.name) {
+			l.ended = append(l.ended, p.name)
+		}
+	}
+}
+
+// report fails a successful run that has left work unfinished, or names the processes that were killed.
+func (l *lingering) report(c *jobs.Completion) {
+	switch {
+	case c.Outcome != jobs.OutcomeSucceeded:
+	case l.unfinished != "":
+		jobdir.Fail(c, fmt.Sprintf("%s was still working %s after the job's first process had exited, and was killed; make that process wait for it",
+			l.unfinished, human.Span(l.timeout)))
+	case len(l.ended) > 0:
+		slices.Sort(l.ended)
+		c.Notes = append(c.Notes, "its idle background processes were killed: "+human.Some(l.ended, 4))
 	}
 }
 
 // sample is the state of the processes at one moment.
 type sample struct {
-	busy    bool
-	name    string // of a busy process, if there is one
-	filters int
-	others  []process
+	busy            string // the name of a busy process, or ""
+	filters, others []namedProcess
+}
+
+type namedProcess struct {
+	process
+	name string
 }
 
 func (l *lingering) sample() (s sample) {
@@ -88,21 +118,16 @@ func (l *lingering) sample() (s sample) {
 		return nil
 	})
 	readsPipe := func(pid int) bool { return doing[pid].Pipe != 0 && doing[pid].Pipe != l.input }
-	var wakeups int64
 	for pid, p := range all {
 		a := doing[pid]
-		if a.Busy || s.name == "" {
-			s.name, s.busy = a.Name, a.Busy
+		if a.Busy {
+			s.busy = cmp.Or(a.Name, "a process")
 		}
 		if readsPipe(pid) || hasAncestor(all, p, readsPipe) {
-			s.filters++
-			wakeups += a.Wakeups
+			s.filters = append(s.filters, namedProcess{p, a.Name})
 		} else {
-			s.others = append(s.others, p)
+			s.others = append(s.others, namedProcess{p, a.Name})
 		}
-	}
-	if wakeups != l.wakeups || s.busy {
-		l.wakeups, l.woke = wakeups, time.Now()
 	}
 	return s
 }

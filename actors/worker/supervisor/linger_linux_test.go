@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // Each script's other processes write "whole" to the file f only after the shell has exited.
@@ -29,11 +30,19 @@ func TestWorkingProcessesFinish(t *testing.T) {
 			begin(t, e, it)
 			c := nextExit(t, e, seq).Completion
 			seq = c.CompletionSeq
-			if got, _ := os.ReadFile(dir + "/f"); string(got) != "whole\n" || (c.Outcome == jobs.OutcomeFailed) != (id == "failed") || len(c.Notes) > 0 {
+			if got, _ := os.ReadFile(dir + "/f"); string(got) != "whole\n" || (c.Outcome == jobs.OutcomeFailed) != (id == "failed") {
 				t.Errorf("%s: the file has %q; completion %+v", id, got, c)
 			}
 		}
 	})
+}
+
+func TestAMonitorThatInheritsAPipeIsEnded(t *testing.T) {
+	testenv.Integration(t)
+	c := run1(t, testEngine(t, t.TempDir()), sh("a", `echo | { exec 3<&0; while sleep 1; do :; done <&3 & }`)).Completion
+	if c.Outcome != jobs.OutcomeSucceeded || len(c.Notes) != 1 || !strings.Contains(c.Notes[0], "were killed: sh") {
+		t.Errorf("completion %+v", c)
+	}
 }
 
 func TestUnfinishedWorkFailsTheJob(t *testing.T) {

@@ -448,7 +448,7 @@ func (r *run) wait(c *jobs.Completion) error {
 	pid := r.tree.leader
 	r.e.children.await(pid)
 	// The leader has exited but is not reaped, so its PID cannot be reused yet.
-	unfinished := r.linger()
+	left := r.linger()
 	r.mu.Lock()
 	r.ended = true
 	reason := r.reason
@@ -469,9 +469,7 @@ func (r *run) wait(c *jobs.Completion) error {
 			r.tree.kill()
 		}
 	})
-	if describe(c, status, usage, err); unfinished != "" && c.Outcome == jobs.OutcomeSucceeded {
-		jobdir.Fail(c, unfinished)
-	}
+	describe(c, status, usage, err)
 	if reason == "" && status.Signaled() && status.Signal() == unix.SIGKILL {
 		r.diagnosis.explained = r.starter.diedWithParent(c)
 	}
@@ -490,25 +488,27 @@ func (r *run) wait(c *jobs.Completion) error {
 		}
 		r.mu.Unlock()
 	}
+	left.report(c)
 	return nil
 }
 
-// linger ends the commands beside the run, lets the processes that have outlived the leader finish, and describes any that took
-// too long. A container's processes end with its first one, and an interpreter has already delivered its results.
-func (r *run) linger() (problem string) {
+// linger ends the commands beside the run, and lets the processes that have outlived the leader finish.
+// A container's processes end with its first one, and an interpreter has already delivered its results.
+func (r *run) linger() (l lingering) {
 	r.mu.Lock()
 	r.leaderless = true
 	r.endExecutions()
 	r.lingers = r.reason == "" && r.box == nil && r.stdin == nil && r.tree.outlived()
 	r.mu.Unlock()
 	if !r.lingers {
-		return ""
+		return l
 	}
-	l := lingering{tree: r.tree, as: &r.item.As, timeout: r.e.workTimeout, stopped: func() bool { return r.stopReason() != "" }}
+	l = lingering{tree: r.tree, as: &r.item.As, timeout: r.e.workTimeout, stopped: func() bool { return r.stopReason() != "" }}
 	if r.console != nil {
 		l.input = r.console.pipe
 	}
-	return l.await()
+	l.await()
+	return l
 }
 
 // describe fills in a completion from the leader's wait status and resource usage.

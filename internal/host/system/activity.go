@@ -2,10 +2,9 @@ package system
 
 // Activity is what a process is doing at one moment. It is known only on Linux.
 type Activity struct {
-	Name    string
-	Busy    bool   // a thread is running, or waits for a CPU or a disk
-	Wakeups int64  // how often its threads have gone to sleep
-	Pipe    uint64 // the inode of the pipe that is its standard input, or 0
+	Name string
+	Busy bool   // a thread is running, or waits for a CPU or a disk
+	Pipe uint64 // the inode of the pipe that is its standard input, or 0
 }
 
 // ActivityOf returns what a process is doing. Pipe needs the rights of the process's account.

@@ -133,9 +133,6 @@ func activityOf(pid int) (a Activity) {
 				a.Name = cmp.Or(a.Name, value)
 			case "State":
 				a.Busy = a.Busy || strings.HasPrefix(value, "R") || strings.HasPrefix(value, "D")
-			case "voluntary_ctxt_switches":
-				n, _ := strconv.ParseInt(value, 10, 64)
-				a.Wakeups += n
 			}
 		}
 	}
