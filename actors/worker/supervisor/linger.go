@@ -58,17 +58,17 @@ func (l *lingering) await() {
 			time.Sleep(backoff.Next())
 		}
 		idle := busy <= idleSamples/2
-		if !idle {
+		if !idle || len(now.others) > 0 { // filters may be waiting for the others' end
 			worked = time.Now()
 		}
 		if idle || failed {
 			l.kill(now.others)
 		}
 		switch {
-		case len(now.filters) == 0 && (idle || failed), time.Since(worked) > filterTimeout:
+		case len(now.filters) == 0 && (idle || failed), time.Since(worked) > filterTimeout, idle && time.Since(began) > l.timeout:
 			l.kill(now.filters)
 			return
-		case !idle && time.Since(began) > l.timeout:
+		case time.Since(began) > l.timeout:
 			l.unfinished = name
 			return
 		}
