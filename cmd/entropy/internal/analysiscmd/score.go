@@ -165,7 +165,7 @@ func scoreDriftCommand(a *cli.App) *cobra.Command {
 // scoreLog reads one log, FILE or FILE@N,N,…, and finds its changes.
 func scoreLog(arg string, truth []int) (driftLog, int, error) {
 	file := arg
-	if before, after, ok := cutLast(arg, "@"); ok {
+	if before, after, ok := strings.CutLast(arg, "@"); ok {
 		own, err := numbers(after)
 		if err != nil {
 			return driftLog{}, 0, err
@@ -256,14 +256,6 @@ func numbers(list string) ([]int, error) {
 		all = append(all, n)
 	}
 	return all, nil
-}
-
-func cutLast(s, sep string) (before, after string, found bool) {
-	before, after, ok := strings.CutLast(s, sep)
-	if !ok {
-		return s, "", false
-	}
-	return before, after, true
 }
 
 // withFile opens a file and calls f with its contents, decompressed and decoded as needed. Any error is returned as a
