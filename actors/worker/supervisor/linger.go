@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/api/jobs"
@@ -64,11 +62,14 @@ func (l *lingering) await() {
 		if idle || failed {
 			l.kill(now.others)
 		}
+		late := time.Since(began) > l.timeout
 		switch {
-		case len(now.filters) == 0 && (idle || failed), time.Since(worked) > filterTimeout, idle && time.Since(began) > l.timeout:
+		case len(now.filters) == 0 && (idle || failed):
+			return
+		case time.Since(worked) > filterTimeout, late && idle:
 			l.kill(now.filters)
 			return
-		case time.Since(began) > l.timeout:
+		case late:
 			l.unfinished = name
 			return
 		}
@@ -77,8 +78,7 @@ func (l *lingering) await() {
 
 func (l *lingering) kill(list []namedProcess) {
 	for _, p := range list {
-		signalIf(p.pid, unix.SIGKILL, func() bool { q, _ := system.ProcessOf(p.pid); return q.Started == p.Started })
-		if l.tree.killed = true; p.name != "" && !slices.Contains(l.ended, p.name) {
+		if l.tree.killProcess(p.process); p.name != "" && !slices.Contains(l.ended, p.name) {
 			l.ended = append(l.ended, p.name)
 		}
 	}

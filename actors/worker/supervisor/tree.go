@@ -34,7 +34,7 @@ type tree struct {
 	groupGone atomic.Bool // the process group has ended, so another run may reuse its ID
 
 	mu    sync.Mutex
-	known map[int]uint64 // start times of the processes that strays returned last, by PID
+	known map[int]uint64 // start times of the processes that were killed or that strays returned last, by PID
 }
 
 // term sends SIGTERM to every process once. In a container, it signals only the first process.
@@ -107,6 +107,17 @@ func (t *tree) kill() {
 	for _, pid := range strays {
 		_ = unix.Kill(pid, unix.SIGKILL)
 	}
+}
+
+// killProcess kills one process of the run. It remembers the process, which cannot be identified while it exits.
+func (t *tree) killProcess(p process) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.known == nil {
+		t.known = map[int]uint64{}
+	}
+	t.known[p.pid], t.killed = p.Started, true
+	signalIf(p.pid, unix.SIGKILL, func() bool { now, _ := system.ProcessOf(p.pid); return now.Started == p.Started })
 }
 
 // outlived reports whether other processes have outlived the leader. It is cheap if there are none. The leader must have
