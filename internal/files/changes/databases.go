@@ -3,71 +3,26 @@ package changes
 import (
 	"cmp"
 	"context"
-	"io/fs"
 	"maps"
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
-// This file keeps a database together with its logs; see [tree.LogSuffixes].
+// This file fetches a database together with its logs; see [tree.LogSuffixes].
 
 // leftByReader reports whether a file is one that SQLite creates even for reading: an empty log, or the log's index.
 func leftByReader(root *os.Root, name string) bool {
 	database := tree.DatabaseOf(name)
-	if database == "" || name != database+tree.IndexSuffix && name != database+"-wal" {
+	if name != database+tree.IndexSuffix && name != database+"-wal" {
 		return false
 	}
 	log, noLog := root.Lstat(database + "-wal")
 	_, noIndex := root.Lstat(database + tree.IndexSuffix)
 	return cmp.Or(noLog, noIndex) == nil && (log.Size() == 0 || strings.HasSuffix(name, tree.IndexSuffix))
-}
-
-// completeDatabases lists a database and all its logs as written, if the job has changed one of them.
-func (l *List) completeDatabases(root *os.Root, start *Start) {
-	listed, databases := make(map[string]int, len(l.Entries)), map[string]int64{}
-	for i, e := range l.Entries {
-		listed[e.Path] = i
-		if e.Kind == tree.File && e.Size > 0 && !strings.HasSuffix(e.Path, tree.IndexSuffix) {
-			database := cmp.Or(tree.DatabaseOf(e.Path), e.Path)
-			if database != e.Path || start.hasLog(database) {
-				databases[database] = max(databases[database], e.Modified)
-			}
-		}
-	}
-	for database, modified := range databases {
-		for _, name := range tree.WithLogs(database) {
-			i, isListed := listed[name]
-			if old := start.Entries[name]; isListed && l.Entries[i].Kind == tree.File {
-				l.Entries[i].SHA256 = ""
-				if info := start.touch(root, name, l.Entries[i].Modified, modified); info != nil {
-					l.Entries[i].Modified = info.ModTime().UnixNano()
-				}
-			} else if !isListed && old != nil && old.Kind == tree.File {
-				if info := start.touch(root, name, 0, modified); info != nil {
-					_ = l.addFile(root, name, fs.FileInfoToDirEntry(info), tree.Entry{}, start) // without it, a fetch compares with the project's version
-				}
-			}
-		}
-	}
-}
-
-// touch advances a file's modification time, or returns nil. With its old time, the file would pass for a version that the
-// job's rivals have replaced. In an overlay, touch also copies it to the job's own layer.
-func (s *Start) touch(root *os.Root, name string, from, to int64) fs.FileInfo {
-	if s.Live || from >= to || root.Chtimes(name, time.Time{}, time.Unix(0, to)) != nil {
-		return nil
-	}
-	info, _ := root.Lstat(name)
-	return info
-}
-
-func (s *Start) hasLog(database string) bool {
-	return slices.ContainsFunc(tree.LogSuffixes, func(suffix string) bool { return s.Entries[database+suffix] != nil })
 }
 
 // database is the changes of a database and its logs.
@@ -81,7 +36,7 @@ type database struct {
 func (f *fetcher) databases(all []*change) map[string]*database {
 	found := map[string]*database{}
 	for _, c := range all {
-		name := cmp.Or(tree.DatabaseOf(c.Path), c.Path)
+		name := tree.DatabaseOf(c.Path)
 		if c.Kind == tree.Dir || shipped.FolderOf(c.Path) != "" || name == c.Path && !f.mayHaveLogs(name) {
 			continue
 		}
@@ -97,9 +52,9 @@ func (f *fetcher) databases(all []*change) map[string]*database {
 
 // mayHaveLogs reports whether the jobs have changed a log of a file, or one is here or was fetched.
 func (f *fetcher) mayHaveLogs(name string) bool {
-	logs, dir := tree.WithLogs(name)[1:], f.dir.root.Name()
-	return slices.ContainsFunc(logs, func(log string) bool { return f.left[log] != absent || f.dir.record.latest[log].version != absent }) ||
-		exists(dir, name) && slices.ContainsFunc(logs, func(log string) bool { return exists(dir, log) })
+	dir := f.dir.root.Name()
+	return anyLog(name, func(log string) bool { return f.left[log] != absent || f.dir.record.latest[log].version != absent }) ||
+		exists(dir, name) && anyLog(name, func(log string) bool { return exists(dir, log) })
 }
 
 // pairDatabases decides for each database whether it arrives with its logs, or the local one stays with its own. It returns the

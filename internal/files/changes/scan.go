@@ -6,7 +6,6 @@
 package changes
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -128,8 +127,8 @@ func Scan(dir string, start *Start) (l List) {
 
 // MayDiffer reports whether a path is among those that [Scan] examines.
 func (s *Start) MayDiffer(name string) bool {
-	database := cmp.Or(tree.DatabaseOf(name), name)
-	return s.touched(name) || s.Touched[database] || slices.ContainsFunc(tree.LogSuffixes, func(suffix string) bool { return s.Touched[database+suffix] })
+	database := tree.DatabaseOf(name)
+	return s.touched(name) || s.Touched[database] || anyLog(database, func(log string) bool { return s.Touched[log] })
 }
 
 func (s *Start) touched(name string) bool {

@@ -48,10 +48,11 @@ func (w *Writes) Of(name string) []*Entry { return w.byPath[name] }
 // that its job started from. If the remaining writes to a path differ, the path is contested: it gets a deletion, and each
 // version goes aside. Contents are never merged. Resolve returns one such deletion for each contested path.
 func (w *Writes) Resolve(emit func(e Entry, from *Entry)) (contested []Entry) {
+	databases := w.contestedDatabases()
 	for _, name := range slices.Sorted(maps.Keys(w.byPath)) {
 		all := w.byPath[name]
 		kept, aside := resolve(all)
-		if kept != nil && kept.Kind == tree.File && w.databaseContested(name) {
+		if kept != nil && kept.Kind == tree.File && databases[tree.DatabaseOf(name)] {
 			kept, aside = nil, slices.DeleteFunc(unreplaced(all), func(e *Entry) bool { return e.Kind != tree.File })
 		}
 		for _, from := range aside {
@@ -77,15 +78,23 @@ func (w *Writes) Resolve(emit func(e Entry, from *Entry)) (contested []Entry) {
 	return contested
 }
 
-// databaseContested reports whether a path belongs to a database of which the file or a log is contested.
-func (w *Writes) databaseContested(name string) bool {
-	return slices.ContainsFunc(tree.WithLogs(cmp.Or(tree.DatabaseOf(name), name)), func(other string) bool {
-		if other == name || len(w.byPath[other]) < 2 {
-			return false
+// contestedDatabases returns the databases with a log or an index of which the file or a log is contested.
+func (w *Writes) contestedDatabases() map[string]bool {
+	contested := map[string]bool{}
+	for name := range w.byPath {
+		if database := tree.DatabaseOf(name); database != name {
+			contested[database] = slices.ContainsFunc(tree.WithLogs(database), w.isContested)
 		}
-		kept, _ := resolve(w.byPath[other])
-		return kept == nil
-	})
+	}
+	return contested
+}
+
+func (w *Writes) isContested(name string) bool {
+	if len(w.byPath[name]) < 2 {
+		return false
+	}
+	kept, _ := resolve(w.byPath[name])
+	return kept == nil
 }
 
 // resolve takes the writes to one path, and sorts them by age. It returns the one that stays there, if any, and those that contest it.

@@ -116,14 +116,18 @@ func (w *walker) visit(at *place, d fs.DirEntry) error {
 }
 
 // isLogOfShipped reports whether a path is a log of a SQLite or DuckDB database that is shipped. No rule excludes it, because
-// the database is incomplete without it. A directory's entries are sorted, so the database has been visited.
+// the database is incomplete without it. A directory's entries are sorted, so only longer names have been visited since the database.
 func (w *walker) isLogOfShipped(name string) bool {
 	database := tree.DatabaseOf(name)
-	if database == "" || strings.HasSuffix(name, tree.IndexSuffix) {
+	if database == name || strings.HasSuffix(name, tree.IndexSuffix) {
 		return false
 	}
-	i := slices.IndexFunc(w.manifest.Entries, func(e tree.Entry) bool { return e.Path == database && e.Kind == tree.File })
-	if i < 0 {
+	entries := w.manifest.Entries
+	i := len(entries) - 1
+	for i >= 0 && entries[i].Path != database && strings.HasPrefix(entries[i].Path, database) {
+		i--
+	}
+	if i < 0 || entries[i].Path != database || entries[i].Kind != tree.File {
 		return false
 	}
 	f, err := os.Open(w.sources[i].local)

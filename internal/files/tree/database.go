@@ -9,17 +9,14 @@ var LogSuffixes = []string{"-wal", "-journal", ".wal"}
 // IndexSuffix ends the name of SQLite's index of a log, which has no data of its own.
 const IndexSuffix = "-shm"
 
-// DatabaseOf returns the path of the database of which a path may be a log or an index, or "".
+// DatabaseOf returns the path of the database of which a path may be a log or an index, or else the path itself.
 func DatabaseOf(name string) string {
 	for _, suffix := range LogSuffixes {
 		if database, ok := strings.CutSuffix(name, suffix); ok {
 			return database
 		}
 	}
-	if database, ok := strings.CutSuffix(name, IndexSuffix); ok {
-		return database
-	}
-	return ""
+	return strings.TrimSuffix(name, IndexSuffix)
 }
 
 // WithLogs returns the path of a database, followed by those of its possible logs.
