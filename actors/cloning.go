@@ -16,6 +16,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
+	"github.com/entropy-fabric/entropy/internal/format/joblabel"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/jobref"
 	"github.com/entropy-fabric/entropy/internal/reruns"
@@ -30,7 +32,7 @@ type cloning struct {
 	tickets   admission.Tickets
 	principal string // the caller, among whose operations op.ID is unique
 	op        entropy.Operation
-	resume    bool // the new jobs inherit the checkpoints, states and messages of the old
+	resume    bool // the new jobs inherit the files, checkpoints, states and messages of the old
 	actors    mail.Resumption
 	waited    time.Duration          // for checkpoints that are still being uploaded
 	changes   *entropy.RetryChanges  // applied to the jobs that the request names; may be nil
@@ -270,6 +272,9 @@ func (c *cloning) groupJob(ctx context.Context, u *unit, old *entropy.Job, membe
 	}
 	u.limitTimes(&spec, failedForDependency(old))
 	spec.After, spec.Array = u.after, member
+	if c.resume && dirid.ModeOf(&spec).UsesSubmitDir() && old.FilesDeletedAt == nil {
+		spec.Labels = admission.WithLabel(spec.Labels, joblabel.Resumed, "yes")
+	}
 	if u.rerun {
 		labelRetry(&spec, "")
 	}
@@ -325,6 +330,7 @@ func retried(old *entropy.Job) entropy.JobSpec {
 	spec.RetryOf, spec.Batch, spec.Git = old.ID, retriedBatch(old), "" // a shared directory may have another commit by now
 	labelRetry(&spec, old.OriginalArray())
 	spec.Labels = admission.WithLabel(spec.Labels, reruns.LabelFirstRun, reruns.FirstRun(old))
+	spec.Labels = admission.WithLabel(spec.Labels, joblabel.Resumed, "")
 	spec.Array = nil   // the retry is not a member of the old array
 	spec.Console = nil // no client is attached to the retry
 	return spec
@@ -353,7 +359,7 @@ func notEnded(j *entropy.Job) error {
 	return entropy.Errorf(entropy.CodeConflict, "job %s is %s; only a finished job can be retried", j.ID, j.State).WithHint("cancel it first, or wait")
 }
 
-// resume is like Retry, but the new jobs start from the checkpoints of the jobs that they replace.
+// resume is like Retry, but the new jobs start from the files and checkpoints of the jobs that they replace.
 func (s *System) resume(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
 	old, err := s.jobs.Find(ctx, id)
 	if err != nil {
@@ -432,5 +438,7 @@ func (s *System) checkRetry(ctx context.Context, r *entropy.BulkRequest, id entr
 }
 
 func inherits(g *jobs.Group) bool {
-	return slices.ContainsFunc(g.Jobs, func(j jobs.GroupJob) bool { return len(j.Inherited)+len(j.Then) > 0 })
+	return slices.ContainsFunc(g.Jobs, func(j jobs.GroupJob) bool {
+		return len(j.Inherited)+len(j.Then) > 0 || j.Spec.Labels[joblabel.Resumed] != ""
+	})
 }

@@ -46,8 +46,8 @@ type BulkRequest struct {
 	// Dependents extends a retry by IDs or Failed to the jobs that failed because they depended on the selected ones.
 	// Their retries depend on the new jobs instead.
 	Dependents bool `json:"dependents,omitempty"`
-	// Resume makes retried jobs start from the checkpoints of the originals. A job without a checkpoint is refused. The
-	// exception is an array member or a dependent job, if another job in the same retry has a checkpoint.
+	// Resume makes retried jobs start from what the originals left: their checkpoints, an actor's state, and the files
+	// in a copy of the submitter's directory. It is refused if none of the jobs can have left any.
 	Resume bool `json:"resume,omitempty"`
 	// Changes optionally overrides parts of the spec in a retry by IDs.
 	Changes *RetryChanges `json:"changes,omitempty"`

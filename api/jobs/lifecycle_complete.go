@@ -182,7 +182,7 @@ func (c *Complete) exited() bool {
 
 // allowsRetry reports whether the job may be tried again after this failure.
 func (c *Complete) allowsRetry(j *Job) bool {
-	return !c.Permanent && !c.wouldStartOver(j) && j.Failures+1 < j.Spec.Retry.maxAttempts() && j.Spec.Retry.retryable(c.ExitCode)
+	return !c.Permanent && !c.wouldStartOver(j) && j.Failures+1 < j.Spec.maxAttempts() && j.Spec.Retry.retryable(c.ExitCode)
 }
 
 func (c *Complete) success(a JobAttrs) JobAttrs {

@@ -101,7 +101,7 @@ func (j *Job) FailedOn() (workers []core.WorkerID) {
 }
 
 // AllowsRetry reports whether the job may run again after its first failure.
-func (s *JobSpec) AllowsRetry() bool { return s.Retry.maxAttempts() > 1 }
+func (s *JobSpec) AllowsRetry() bool { return s.maxAttempts() > 1 }
 
 // Values of JobSpec.NotifyOn.
 const (

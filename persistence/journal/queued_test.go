@@ -104,9 +104,11 @@ func TestQueuedTraits(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{})
 	want := map[entropy.JobID]QueuedTraits{}
-	for i, retry := range []entropy.RetryPolicy{{}, {MaxAttempts: 1}, {MaxAttempts: 2}, {NoRetry: true}} {
+	for i, retry := range []entropy.RetryPolicy{{}, {MaxAttempts: 1}, {MaxAttempts: 2}, {NoRetry: true}, {}, {}} {
 		s, id := spec(), fmt.Sprint("j", i)
-		s.Name, s.Retry = strings.Repeat("ö", i), retry
+		if s.Name, s.Retry, s.Actor = strings.Repeat("ö", i), retry, i == 5; i >= 2 {
+			s.Cwd = "/data"
+		}
 		traits := QueuedTraits{Name: s.Name, AllowsRetry: s.AllowsRetry()}
 		if i == 0 {
 			s.Array, traits.Array = &entropy.ArrayMember{Of: "a"}, "a"

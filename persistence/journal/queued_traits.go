@@ -3,6 +3,7 @@ package journal
 import (
 	"context"
 	"database/sql/driver"
+	"encoding/json"
 	"strconv"
 
 	"github.com/entropy-fabric/entropy"
@@ -22,15 +23,17 @@ const maxExamined = 10_000
 
 // QueuedTraits returns the traits of the oldest pending jobs, at most maxExamined.
 func (r *Reader) QueuedTraits(ctx context.Context) (map[entropy.JobID]QueuedTraits, error) {
-	sql := `SELECT j.id, ifnull(j.name, ''), ifnull(json_extract(` + fullSpec + `, '$.array.of'), ''),
-			json_extract(` + fullSpec + `, '$.retry.no_retry') IS NOT 1 AND json_extract(` + fullSpec + `, '$.retry.max_attempts') IS NOT 1
+	sql := `SELECT j.id, json_extract(` + fullSpec + `, '$.name', '$.array.of', '$.retry', '$.here', '$.batch', '$.cwd', '$.checkpoint', '$.actor')
 		FROM job j CROSS JOIN job_spec s ON s.ordinal = j.ordinal
 		WHERE state='pending' AND state NOT IN ('assigned', 'running') ORDER BY j.ordinal LIMIT ` + strconv.Itoa(maxExamined)
 	all := make(map[entropy.JobID]QueuedTraits)
 	err := r.with(ctx, func(c *conn) error {
 		return c.each(ctx, sql, nil, func(row []driver.Value) error {
-			all[entropy.JobID(str(row[0]))] = QueuedTraits{str(row[1]), entropy.JobID(str(row[2])), num(row[3]) == 1}
-			return nil
+			var s entropy.JobSpec
+			var array entropy.JobID
+			err := json.Unmarshal([]byte(str(row[1])), &[]any{&s.Name, &array, &s.Retry, &s.Here, &s.Batch, &s.Cwd, &s.Checkpoint, &s.Actor})
+			all[entropy.JobID(str(row[0]))] = QueuedTraits{s.Name, array, s.AllowsRetry()}
+			return err
 		})
 	})
 	return all, err

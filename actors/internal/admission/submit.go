@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/actorid"
+	"github.com/entropy-fabric/entropy/internal/format/joblabel"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -39,7 +40,7 @@ func (r *Request) Admit(ctx context.Context, subs []entropy.Submission) ([]Submi
 	for i := range subs {
 		admitted[i].Submission = subs[i]
 		sub := &admitted[i].Submission
-		for _, label := range []string{jobs.LabelRetryOf, reruns.LabelFirstRun, labelRetriedBy} { // only a retry may set these labels
+		for _, label := range []string{jobs.LabelRetryOf, reruns.LabelFirstRun, labelRetriedBy, joblabel.Resumed} { // only a retry may set these labels
 			sub.Spec.Labels = WithLabel(sub.Spec.Labels, label, "")
 		}
 		sub.Spec.Labels = WithLabel(sub.Spec.Labels, jobs.LabelKind, r.kind)

@@ -158,10 +158,9 @@ func (d *directory) reportRetries(ctx context.Context, dependency entropy.Depend
 	return err
 }
 
-// addRetried adds the files that were written by the job that j retries. A retry in a shared directory would find them,
-// so a retry in a copy gets them too.
+// addRetried adds the files that were written by the job that j resumes.
 func (d *directory) addRetried(ctx context.Context, j *entropy.Job) error {
-	if j.Spec.RetryOf == "" {
+	if !shipped.Resumes(j) {
 		return nil
 	}
 	old, err := d.jobs.Find(ctx, j.Spec.RetryOf)

@@ -20,7 +20,7 @@ import (
 // noteUnfinished warns of the files that the job inherits from unsuccessful jobs, unless it is made to continue
 // their work, as a batch job is.
 func (d *directory) noteUnfinished() {
-	if d.job.Spec.Checkpoint != nil || d.job.Spec.Actor || d.job.Spec.Batch != nil {
+	if d.job.Spec.Checkpoint != nil || d.job.Spec.Actor || d.job.Spec.Batch != nil || shipped.Resumes(d.job) {
 		return
 	}
 	var names []string

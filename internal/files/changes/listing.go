@@ -302,7 +302,7 @@ func (l *listing) addState(j *entropy.Job, t *entropy.Attempt, s *shipped.State)
 // addPredecessors lists the changes that a batch or --here job would have started with, if it saved none itself.
 func (l *listing) addPredecessors(ctx context.Context, j *entropy.Job) error {
 	for _, id := range predecessors(&j.Spec) {
-		if l.added[id] {
+		if l.added[id] || id == j.Spec.RetryOf && !shipped.Resumes(j) {
 			continue
 		}
 		l.added[id] = true

@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
+	"github.com/entropy-fabric/entropy/internal/format/joblabel"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
@@ -30,6 +31,12 @@ func IsHere(spec *entropy.JobSpec) bool { return spec.Here != nil && dirid.ModeO
 
 // Continues reports whether [Is] or [IsHere] is true: later attempts and dependent jobs start with the job's changes.
 func Continues(spec *entropy.JobSpec) bool { return Is(spec) || IsHere(spec) }
+
+// Resumes reports whether a retry starts with the changes of the job that it retries. Any other starts with its project and
+// the changes of its dependencies.
+func Resumes(j *entropy.Job) bool {
+	return j.Spec.Labels[joblabel.Resumed] != "" || slices.ContainsFunc(j.Checkpoints, func(c jobs.Checkpoint) bool { return c.From != "" })
+}
 
 // Name returns the job's number in the form used in the name of its output file.
 func Name(j *entropy.Job) string {

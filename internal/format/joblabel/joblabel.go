@@ -9,6 +9,9 @@ import (
 // FirstRun is the label by which the retry of a single job names the original job.
 const FirstRun = "entropy.first-run"
 
+// Resumed is the label of a retry that starts with the files of the job that it retries; its value is "yes".
+const Resumed = "entropy.resumed"
+
 // Of returns a job's label, such as "12 (train)". It uses the ID if the job has no number, and omits an empty name.
 func Of(id string, number uint64, name string) string {
 	if number > 0 {

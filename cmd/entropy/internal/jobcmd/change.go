@@ -65,10 +65,9 @@ in an earlier retry. A member, such as 17.3, then means its latest run.
 Flags such as --mem and --here change the new jobs as in entropy edit, and arguments after
 "--" replace the command. Later retries keep the changes. --queue, --name and --label select jobs.
 
-The new job runs its command again. A job of --here or sbatch finds the files that the old job
-wrote, even in a copy; for a clean copy, use entropy clone. With --resume, the new job starts
-from the old job's last checkpoint; members of an array that have none start without one.
-A failed or canceled actor resumes with its saved state, waiting messages and timers.
+The new job starts from the beginning, and a copy of your directory lacks the files that the old
+job wrote. With --resume, it starts with those files and the old job's last checkpoint, and a
+failed or canceled actor with its saved state, waiting messages and timers.
 
 Retrying a lost job creates no new job: it stops waiting for the worker, and requeues the job.
 Retrying a running named actor restarts it, with its state and mailbox. Retrying a canceled one
@@ -88,7 +87,7 @@ func retryCommand(a *cli.App) *cobra.Command {
 	f.Register(c.Flags(), submit.RetryOptions...)
 	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "`TEXT` to record as the reason in the event log")
 	c.Flags().BoolVar(&r.Dependents, "dependents", false, "also retry the jobs that failed because they depend on these, all in one transaction")
-	c.Flags().BoolVar(&r.Resume, "resume", false, "start from the job's last checkpoint, or an actor's state and messages")
+	c.Flags().BoolVar(&r.Resume, "resume", false, "start with the job's files and last checkpoint, or an actor's state and messages")
 	c.Flags().Func("failed", "select the failed jobs with these `NUMBERS`, such as 6-9,14, unless they have been retried", func(list string) (err error) {
 		r.Failed, err = appendNumbers(r.Failed, list)
 		return err

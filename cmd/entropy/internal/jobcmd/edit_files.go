@@ -25,7 +25,7 @@ func noteOldFiles(ctx context.Context, a *cli.App, service cli.Client, old *entr
 	if old.Spec.Here == nil {
 		return
 	}
-	noteInherited(ctx, a, service, old, entropy.Pending, entropy.Retrying)
+	noteInherited(ctx, a, service, old)
 	ids, err := staleDependents(ctx, service, old, project)
 	if err != nil {
 		a.Notef("warning: dependent jobs keep their own copy of the files, but cannot be listed: %v", err)
@@ -67,9 +67,8 @@ func staleDependents(ctx context.Context, service cli.Client, j *entropy.Job, pr
 }
 
 // noteInherited says that the next run of a --here copy starts with the files of an earlier run, if there was one.
-// For an array, it considers the members in the given states.
-func noteInherited(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, states ...entropy.State) {
-	ran := func(j *entropy.Job) bool { return j.Attempt > 0 || j.Spec.RetryOf != "" }
+func noteInherited(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) {
+	ran := func(j *entropy.Job) bool { return j.Attempt > 0 || shipped.Resumes(j) }
 	const text = "a rerun starts with the files that the earlier run wrote, so a half-written file looks finished, " +
 		"and one that it appends to keeps the old lines; to start clean, delete what you have fetched, and "
 	if j.Array == nil {
@@ -78,7 +77,7 @@ func noteInherited(ctx context.Context, a *cli.App, service cli.Client, j *entro
 		}
 		return
 	}
-	f := entropy.JobFilter{Array: j.ID, States: states, OmitEnv: true, Limit: entropy.MaxBatch}
+	f := entropy.JobFilter{Array: j.ID, States: []entropy.State{entropy.Pending, entropy.Retrying}, OmitEnv: true, Limit: entropy.MaxBatch}
 	for m, err := range pages.Jobs(ctx, service.Jobs, f) {
 		if err != nil || ran(m) {
 			a.Notef(text+"submit the array again, or clone job %s with --here and its --array or --param flags", cli.JobRef(j))

@@ -47,11 +47,6 @@ func noteRetriedCopy(ctx context.Context, a *cli.App, service cli.Client, j *ent
 	if noteRetriedCode(a, j, c); !shipped.IsHere(&j.Spec) {
 		return
 	}
-	if c != nil && j.Spec.RetryOf != "" {
-		if old, err := service.Job(ctx, j.Spec.RetryOf); err == nil { // the note is optional
-			noteInherited(ctx, a, service, old)
-		}
-	}
 	ref := cli.JobRef(j)
 	if j.Array != nil && j.Spec.RetryOf != "" { // the original array has the other members' files too
 		ref = cli.RefOf(ctx, service, j.OriginalArray())

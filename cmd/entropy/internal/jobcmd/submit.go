@@ -17,8 +17,8 @@ const submitLong = `Submit a job: a command that a worker runs without a shell.
 
 With --here, the job runs in the current directory with your environment. If no worker
 shares the directory, it runs in a copy, and --wait or entropy fetch brings back the files
-that it writes. If you type the command at a terminal, a program that fails is run again
-only with --max-attempts. See entropy run --help and docs/jobs/results.md.
+that it writes. A program that fails there, or in --cwd, is run again only with
+--max-attempts. See entropy run --help and docs/jobs/results.md.
 
 Otherwise the job starts in a new directory that contains only its inputs. If the command is a
 local file, such as ./train, it is uploaded too. For the other ways to move files, such as
@@ -88,10 +88,6 @@ func submitJob(ctx context.Context, a *cli.App, f *submit.Flags, wait waitFlags,
 	sub, files, err := submit.Prepare(ctx, a, f, args)
 	if err != nil {
 		return err
-	}
-	// A second attempt would trust the half-written files of the first. Some scripts rely on that to resume.
-	if s := &sub.Spec; s.Here != nil && s.Retry.MaxAttempts == 0 && s.Checkpoint == nil && !s.Actor && !s.Persistent && a.Typed() {
-		s.Retry.MaxAttempts = 1
 	}
 	service, result, err := submit.Deliver(ctx, a, sub, files, f.NotBefore)
 	if err != nil {

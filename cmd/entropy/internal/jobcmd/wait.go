@@ -284,7 +284,7 @@ func causeOf(j *entropy.Job, usual string) string {
 func (w *waiter) verdict(total int) string {
 	j := w.bad[0]
 	text := fmt.Sprintf("job %s %s (see: %s)", cli.JobRef(j), EndOf(j), diagnosis(j, cli.JobRef(j), w.original))
-	if s := &j.Spec; s.Here != nil && s.Console == nil && s.Retry.MaxAttempts == 1 && j.Reason == entropy.ReasonExit {
+	if s := &j.Spec; s.Batch == nil && s.Retry.MaxAttempts == 0 && !s.Retry.NoRetry && !s.AllowsRetry() && j.Reason == entropy.ReasonExit {
 		text += "; it had one attempt, and --max-attempts allows more"
 	}
 	if total == 1 {

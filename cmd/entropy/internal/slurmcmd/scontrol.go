@@ -146,15 +146,7 @@ func (s *session) requeue(ctx context.Context, r *record, hold bool, op string) 
 	case r.FinishedAt != nil && hold:
 		return fmt.Errorf("%w; submit a held copy with entropy clone --hold %s", errFinished, r.id())
 	case r.FinishedAt != nil:
-		again, err := s.service.Retry(ctx, r.ID, entropy.Operation{ID: op})
-		if err == nil {
-			s.notef("job %s has finished and its number cannot be reused; it runs again as job %s", r.id(), cli.JobRef(again))
-			if shipped.Is(&r.Spec) && !ranInPlace(r.Job) {
-				s.notef("it has the files that job %s left, without later changes by you or other jobs; get its results with: entropy fetch %s",
-					r.id(), cli.JobRef(again))
-			}
-		}
-		return err
+		return s.resume(ctx, r, op)
 	case hold: // hold first, so that the requeued job cannot start
 		if _, err := s.service.Hold(ctx, r.ID, entropy.Operation{ID: op + "-hold"}); err != nil {
 			return err
@@ -162,4 +154,22 @@ func (s *session) requeue(ctx context.Context, r *record, hold bool, op string) 
 	}
 	_, err := s.service.Requeue(ctx, r.ID, entropy.Operation{ID: op})
 	return err
+}
+
+// resume runs a finished job again as a new one. As in a shared directory, that finds the files of the old one.
+func (s *session) resume(ctx context.Context, r *record, op string) error {
+	inCopy := shipped.Continues(&r.Spec) && r.FilesDeletedAt == nil && !ranInPlace(r.Job)
+	request := entropy.BulkRequest{Verb: entropy.VerbRetry, IDs: []entropy.JobID{r.ID}, Resume: inCopy, Operation: entropy.Operation{ID: op}}
+	reply, err := s.service.Bulk(ctx, request)
+	if err != nil || len(reply.Items) == 0 {
+		return err
+	}
+	if err := reply.Items[0].Err(); err != nil {
+		return err
+	}
+	again := cli.RefOf(ctx, s.service, reply.Items[0].New)
+	if s.notef("job %s has finished and its number cannot be reused; it runs again as job %s", r.id(), again); inCopy {
+		s.notef("it has the files that job %s left, without later changes by you or other jobs; get its results with: entropy fetch %s", r.id(), again)
+	}
+	return nil
 }
