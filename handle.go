@@ -168,7 +168,8 @@ func endsJob(event string) bool {
 }
 
 // Logs streams the standard output of the latest attempt from its beginning until the attempt ends. Reads block until
-// the first attempt starts. The caller must close the reader.
+// the first attempt starts. If some output was cut, lost or pruned, the reader ends with [CodeConflict] instead of [io.EOF].
+// The caller must close the reader.
 func (h *Handle) Logs(ctx context.Context) io.ReadCloser { return h.Log(ctx, LogQuery{}) }
 
 // Log is like Logs, but q selects the stream, attempt and offset. It ignores q.JobID, and an empty Stream means stdout.
@@ -180,30 +181,22 @@ func (h *Handle) Log(ctx context.Context, q LogQuery) io.ReadCloser {
 	return &logReader{handle: h, ctx: ctx, cancel: cancel, query: q}
 }
 
-// WholeLog is like Log, but a read fails with [CodeConflict] when it reaches a gap in the stored output; see
-// [LogChunk.CheckWhole].
-func (h *Handle) WholeLog(ctx context.Context, q LogQuery) io.ReadCloser {
-	r := h.Log(ctx, q).(*logReader)
-	r.whole = true
-	return r
-}
-
 // logReader follows one stream of one attempt.
 type logReader struct {
-	handle *Handle
-	ctx    context.Context
-	cancel context.CancelFunc
-	query  LogQuery
-	rest   []byte
-	eof    bool
-	whole  bool
+	handle  *Handle
+	ctx     context.Context
+	cancel  context.CancelFunc
+	query   LogQuery
+	rest    []byte
+	eof     bool
+	missing error // set if a part of the output is missing
 }
 
 // Read returns the next bytes of the output; it blocks until there are some.
 func (r *logReader) Read(p []byte) (int, error) {
 	for len(r.rest) == 0 {
 		if r.eof {
-			return 0, io.EOF
+			return 0, cmp.Or(r.missing, io.EOF)
 		}
 		if len(p) == 0 {
 			return 0, nil
@@ -226,13 +219,10 @@ func (r *logReader) fill() error {
 	if err == nil && len(chunk.Data) == 0 && !chunk.EOF {
 		err = r.ctx.Err()
 	}
-	if err == nil && r.whole {
-		err = chunk.CheckWhole(r.query)
-	}
 	if err != nil {
 		return err
 	}
-	r.rest, r.eof = chunk.Data, chunk.EOF
+	r.rest, r.eof, r.missing = chunk.Data, chunk.EOF, cmp.Or(r.missing, chunk.CheckWhole(r.query))
 	r.query.Offset = chunk.Next
 	if chunk.Attempt > 0 {
 		r.query.Attempt = chunk.Attempt // keep reading the same attempt

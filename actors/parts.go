@@ -59,7 +59,7 @@ type (
 // newParts creates the subsystems and connects them. It reads no state and starts no actors.
 func (s *System) newParts() (p parts) {
 	cfg, trees := &s.cfg, &content.TreeCache{Store: s.cfg.Store}
-	p.disk = disk.New(disk.Config{Store: cfg.Disk, Checkpoints: cfg.Checkpoints, LogSize: cfg.Store.LogSize,
+	p.disk = disk.New(disk.Config{Store: cfg.Disk, Checkpoints: cfg.Checkpoints, LogBytes: cfg.Store.LogBytes,
 		InputHashes: trees.InputHashes, Jobs: s.jobs, Operations: s.ops, Removal: &s.removal,
 		Actions: cfg.Journal.Actions, Policy: s.policy.Load, Released: cfg.Released, Now: cfg.Now})
 	p.actions = actions.New(actions.Config{Journal: cfg.Journal, Operations: s.ops, Bell: s.bell, Clock: s.clock,

@@ -233,10 +233,7 @@ func TestWholeOutput(t *testing.T) {
 	l := newLab(t, time.Minute)
 	l.worker("w1", 1)
 	zeros := func(n string) job.Spec { return job.Spec{Command: []string{"head", "-c", n, "/dev/zero"}} }
-	if out, err := job.WholeOutput(t.Context(), l.client(), zeros("3000000")); len(out) != 3_000_000 || err != nil {
+	if out, err := job.Output(t.Context(), l.client(), zeros("40000000")); len(out) != 40_000_000 || err != nil {
 		t.Errorf("%d bytes, %v", len(out), err)
-	}
-	if out, err := job.WholeOutput(t.Context(), l.client(), zeros("40000000")); entropy.ErrorCode(err) != entropy.CodeConflict {
-		t.Errorf("output beyond the log limit: %d bytes, %v", len(out), err)
 	}
 }

@@ -21,6 +21,7 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -180,18 +181,14 @@ func Wait(ctx context.Context, h *Handle) (*Job, error) {
 	return j, nil
 }
 
-// Output runs a job and returns its standard output. If the job fails, it returns both the output and a [Failed]. Long
-// output is truncated in the middle, and Output then logs a warning with [log/slog]; to get an error instead, use [WholeOutput].
-func Output(ctx context.Context, lab Lab, spec Spec, options ...Option) ([]byte, error) {
-	return output(ctx, lab, spec, options, false)
-}
-
-// WholeOutput is like [Output], but fails with [entropy.CodeConflict] if any output was truncated or lost.
+// WholeOutput is the same as [Output].
 func WholeOutput(ctx context.Context, lab Lab, spec Spec, options ...Option) ([]byte, error) {
-	return output(ctx, lab, spec, options, true)
+	return Output(ctx, lab, spec, options...)
 }
 
-func output(ctx context.Context, lab Lab, spec Spec, options []Option, whole bool) ([]byte, error) {
+// Output runs a job and returns its standard output. If the job fails, it returns both the output and a [Failed]. If some
+// output was cut or lost, it returns the rest and [entropy.CodeConflict].
+func Output(ctx context.Context, lab Lab, spec Spec, options ...Option) ([]byte, error) {
 	h, err := Start(ctx, lab, spec, options...)
 	if err != nil {
 		return nil, err
@@ -200,19 +197,8 @@ func output(ctx context.Context, lab Lab, spec Spec, options []Option, whole boo
 	if j == nil {
 		return nil, err
 	}
-	out, readErr := readAndClose(h.WholeLog(ctx, entropy.LogQuery{}))
-	if !whole && entropy.ErrorCode(readErr) == entropy.CodeConflict {
-		//nolint:sloglint // a Lab has no logger of its own
-		slog.WarnContext(ctx, "entropy: part of a job's output is missing; write large results to an artifact", "job", j.ID)
-		out, readErr = readAndClose(h.Log(ctx, entropy.LogQuery{}))
-	}
-	if err == nil {
-		err = readErr
-	}
-	return out, err
-}
-
-func readAndClose(r io.ReadCloser) ([]byte, error) {
+	r := h.Logs(ctx)
 	defer r.Close()
-	return io.ReadAll(r)
+	out, readErr := io.ReadAll(r)
+	return out, cmp.Or(err, readErr)
 }

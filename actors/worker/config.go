@@ -97,7 +97,7 @@ type Config struct {
 	// Version is this program's version, sent at registration.
 	Version string
 	// MaxLog is how much of each stream of a job's output is kept, in bytes;
-	// 0 means 16 MiB.
+	// 0 means 4 GiB.
 	MaxLog int64
 	// CacheSize bounds the cache of job inputs, projects and environments, in bytes; 0 means a
 	// tenth of the data directory's file system, and at least 4 GiB.

@@ -76,8 +76,8 @@ func (s *shipments) prune(keep func(entropy.AssignmentID) bool) {
 }
 
 // livePiece limits a running job's log upload, in bytes per logInterval, so that endless output cannot overload the
-// control plane. The beginning of the log, which is always kept, is exempt. After that, a burst as large as the log's
-// size limit is allowed. Faster output is uploaded late or dropped.
+// control plane. The first 8 MiB are exempt, and a burst of [longlog.ShortLimit] is allowed after that. Faster output is
+// uploaded late.
 const livePiece = 128 << 10
 
 // shipLog uploads the part of a log that the control plane lacks. A missing log counts as empty. After an agent
@@ -93,7 +93,7 @@ func (s *session) shipLog(job entropy.JobID, id entropy.AssignmentID, stream str
 		return nil
 	}
 	p.live = max(0, p.live-livePiece)
-	log := longlog.Log{Name: dir.Log(stream), Limit: s.n.conf.MaxLog}
+	log := longlog.Log{Name: dir.Log(stream), Limit: min(s.n.conf.MaxLog, longlog.ShortLimit)} // reading ignores the limit
 	if size, err := log.Size(); err != nil || size <= p.stored {
 		return err
 	}

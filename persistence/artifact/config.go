@@ -7,6 +7,7 @@ import (
 	"log/slog"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/longlog"
 )
 
 // Config configures a [Store]. Only Dir is required.
@@ -18,7 +19,7 @@ type Config struct {
 	// MaxBlob is the maximum size of a blob, in bytes; 0 means 64 GiB.
 	MaxBlob int64
 	// MaxLog limits the bytes kept for each output stream of an assignment. A longer stream keeps its beginning and
-	// its end. 0 means 16 MiB.
+	// its end. 0 means 4 GiB.
 	MaxLog int64
 	// MaxStaged limits the bytes that one assignment may have staged at a time; 0 means 256 GiB. The number of
 	// staged files is limited by jobs.MaxJobArtifacts.
@@ -45,7 +46,7 @@ func (c Config) withDefaults() Config {
 	for _, d := range []struct {
 		field *int64
 		value int64
-	}{{&c.MaxBlob, 64 << 30}, {&c.MaxLog, 16 << 20}, {&c.MaxStaged, 256 << 30}, {&c.MaxEvidence, 16 << 30}} {
+	}{{&c.MaxBlob, 64 << 30}, {&c.MaxLog, longlog.DefaultLimit}, {&c.MaxStaged, 256 << 30}, {&c.MaxEvidence, 16 << 30}} {
 		if *d.field == 0 {
 			*d.field = d.value
 		}

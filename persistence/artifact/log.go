@@ -177,6 +177,15 @@ func (s *Store) LogSize(a entropy.AssignmentID, stream string) int64 {
 	return size
 }
 
+// LogBytes is like [Store.LogSize], but does not count the gaps in the output.
+func (s *Store) LogBytes(a entropy.AssignmentID, stream string) int64 {
+	size := s.LogSize(a, stream)
+	if size > min(s.conf.MaxLog, longlog.ShortLimit)/2 { // a shorter log has no gaps
+		size, _, _ = s.files(a, stream).Room() // an unreadable log counts as empty
+	}
+	return size
+}
+
 func checkLog(a entropy.AssignmentID, stream string) error {
 	if !slices.Contains(streams, stream) {
 		return entropy.Errorf(entropy.CodeInvalid, "stream %.80q is not stdout or stderr", stream)

@@ -30,6 +30,8 @@ type Store interface {
 	SkipLog(a entropy.AssignmentID, stream string, offset int64) error
 	ReadLog(a entropy.AssignmentID, stream string, offset int64, limit int) (data []byte, next int64, err error)
 	LogSize(a entropy.AssignmentID, stream string) int64
+	// LogBytes is like LogSize, but does not count the gaps.
+	LogBytes(a entropy.AssignmentID, stream string) int64
 	// StageMany stages many artifacts of an assignment with a single disk flush.
 	StageMany(a entropy.AssignmentID, contents map[string][]byte) (missing []string, err error)
 	// PutLogs stores the whole output of many assignments with one flush.

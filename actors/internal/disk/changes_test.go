@@ -17,7 +17,7 @@ func (s blobSizes) Size(hash string) (int64, bool) { return s.sizes[hash], true 
 
 func TestInheritedChangesCountOnce(t *testing.T) {
 	s := &Service{cfg: Config{Now: time.Now, Store: blobSizes{sizes: map[string]int64{"a": 1, "b": 1, "inherited": 100}},
-		LogSize:     func(entropy.AssignmentID, string) int64 { return 0 },
+		LogBytes:    func(entropy.AssignmentID, string) int64 { return 0 },
 		InputHashes: func(spec *entropy.JobSpec) []string { return []string{spec.Project.SHA256, "inherited"} }}}
 	m := update{s: s, rows: newRows("ann", nil), lists: map[string][]string{}}
 	for _, tree := range []string{"a", "b"} {

@@ -36,7 +36,7 @@ type Config struct {
 	Checkpoints interface { // may be nil
 		PruneCheckpoints(id entropy.JobID, keep []jobs.CheckpointPart) error
 	}
-	LogSize     func(a entropy.AssignmentID, stream string) int64
+	LogBytes    func(a entropy.AssignmentID, stream string) int64
 	InputHashes func(spec *entropy.JobSpec) []string
 	Jobs        *jobdir.Directory
 	Actions     func(context.Context, entropy.ActionFilter) (entropy.ActionPage, error)
@@ -76,9 +76,6 @@ const (
 	Stderr = "stderr"
 )
 
-// keptOutput is the maximum number of bytes stored per output stream of an attempt.
-const keptOutput = 16 << 20
-
 // SizeOf returns the size in bytes of a job's artifacts and output, over all its attempts.
 func (s *Service) SizeOf(j *entropy.Job) (n int64) {
 	if j.FilesDeletedAt != nil {
@@ -98,7 +95,7 @@ func (s *Service) SizeOf(j *entropy.Job) (n int64) {
 func (s *Service) outputSize(j *entropy.Job) (n int64) {
 	for i := range j.Attempts {
 		for _, id := range j.Attempts[i].Assignments() {
-			n += min(s.cfg.LogSize(id, Stdout), keptOutput) + min(s.cfg.LogSize(id, Stderr), keptOutput)
+			n += s.cfg.LogBytes(id, Stdout) + s.cfg.LogBytes(id, Stderr)
 		}
 	}
 	return n

@@ -199,15 +199,20 @@ func (s Manager) ChargeOutput(ctx context.Context, u *jobs.LogUpload, size int) 
 	var growth int64
 	return s.chargeOwner(ctx, u.JobID, write{what: "the output",
 		needs: func(*usage) int64 {
-			growth = s.outputGrowth(u.AssignmentID, u.Stream, u.Offset+int64(size))
+			growth = s.outputGrowth(u.AssignmentID, u.Stream, u.Offset, size)
 			return growth
 		},
 		then: func(a *account) error { a.count.Output += growth; return nil }})
 }
 
-// outputGrowth returns how many more bytes a stream takes once it is stored up to end.
-func (s *Service) outputGrowth(a entropy.AssignmentID, stream string, end int64) int64 {
-	return max(0, min(end, keptOutput)-s.cfg.LogSize(a, stream))
+// outputGrowth returns how many more bytes a stream takes once size bytes are stored at an offset. Output after a gap is free,
+// because it replaces the log's earlier tail.
+func (s *Service) outputGrowth(a entropy.AssignmentID, stream string, offset int64, size int) int64 {
+	stored := s.cfg.LogBytes(a, stream)
+	if offset > stored {
+		return 0
+	}
+	return max(0, offset+int64(size)-stored)
 }
 
 // ChargeAttached charges the stdout and stderr that a completion carries inline, either both or neither. If it
@@ -217,8 +222,8 @@ func (s Manager) ChargeAttached(ctx context.Context, c *jobs.Completion) (done f
 	done = func(bool) {}
 	err = s.chargeOwner(ctx, c.JobID, write{what: "the output",
 		needs: func(*usage) int64 {
-			growth = s.outputGrowth(c.AssignmentID, Stdout, int64(len(c.Attached.Stdout))) +
-				s.outputGrowth(c.AssignmentID, Stderr, int64(len(c.Attached.Stderr)))
+			growth = s.outputGrowth(c.AssignmentID, Stdout, 0, len(c.Attached.Stdout)) +
+				s.outputGrowth(c.AssignmentID, Stderr, 0, len(c.Attached.Stderr))
 			return growth
 		},
 		then: func(a *account) error {

@@ -33,12 +33,13 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/files/longlog"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // DefaultMaxLog is how much of each stream of output is kept, in bytes.
-const DefaultMaxLog = 16 << 20
+const DefaultMaxLog = longlog.DefaultLimit
 
 // StartItem is a request to start an assignment.
 type StartItem struct {

@@ -71,10 +71,6 @@ class OutputCut(EntropyError):
     """Part of a job's output is missing: it exceeded the limit, or was lost or pruned."""
 
 
-class OutputCutWarning(UserWarning):
-    """``Job.result`` returned output of which a part is missing."""
-
-
 class VersionMismatch(EntropyError):
     """A worker's Python cannot load the calls of a pool, because it is another version."""
 

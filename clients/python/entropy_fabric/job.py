@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Literal, 
 
 from . import files, logs, mail, reasons
 from .edit import edit
-from .errors import EntropyError, JobCanceled, JobFailed, NotFound, OutputCut, OutputCutWarning, Unavailable
+from .errors import EntropyError, JobCanceled, JobFailed, NotFound, Unavailable
 from .fetch import fetch
 from .files import File
 from .notes import log_notes
@@ -281,16 +281,13 @@ class Job:
 
     def result(self, timeout: Optional[Duration] = None) -> Any:
         """Waits until the job finishes, and returns its standard output, or the return value of
-        a Go handler. Raises JobFailed if it did not succeed. Warns if part of the output is missing."""
+        a Go handler. Raises JobFailed if it did not succeed, and OutputCut if part of the output is missing."""
         self.wait(timeout)
         if self._info["state"] != "succeeded":
             raise self._failure()
         if self.info.get("handler"):
             return self.info.get("result")
-        data, cut = logs.read_checked(self._client.transport, self.id, "stdout", 0)
-        if cut:
-            warnings.warn("part of the output of job %s is missing; write large results to an artifact" % self.id, OutputCutWarning, stacklevel=2)
-        return data.decode("utf-8", "replace")
+        return logs.read(self._client.transport, self.id, "stdout", 0, 0)
 
     def output(self, timeout: Optional[Duration] = None) -> bytes:
         """Waits until the job finishes, and returns its standard output, byte for byte. Raises
@@ -298,10 +295,7 @@ class Job:
         self.wait(timeout)
         if self._info["state"] != "succeeded":
             raise self._failure()
-        data, cut = logs.read_checked(self._client.transport, self.id, "stdout", 0)
-        if cut:
-            raise OutputCut("part of the output of job %s is missing" % self.id, "write large results to an artifact", "conflict")
-        return data
+        return logs.read_bytes(self._client.transport, self.id, "stdout", 0)
 
     def exception(self, timeout: Optional[Duration] = None) -> Optional[JobFailed]:
         """Waits until the job finishes, and returns the exception that ``result`` would raise, or None."""
@@ -335,7 +329,7 @@ class Job:
     def logs(self, stream: str = "stdout", *, follow: bool = False, attempt: int = 0, tail: int = 0) -> Union[str, Iterator[str]]:
         """Returns the job's output so far, or its last ``tail`` bytes. With ``follow`` it yields
         lines as they are written, until the job finishes. ``stream`` is stdout or stderr;
-        ``attempt`` defaults to the latest."""
+        ``attempt`` defaults to the latest. Without ``tail``, it raises OutputCut if a part is missing."""
         if follow:
             return logs.follow(self, self._client.transport, stream, attempt)
         text = logs.read(self._client.transport, self.id, stream, attempt, tail)

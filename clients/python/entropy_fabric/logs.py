@@ -10,7 +10,7 @@ import re
 from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, Tuple
 
 from . import reasons
-from .errors import EntropyError
+from .errors import EntropyError, OutputCut
 from .transport import Transport, route
 
 if TYPE_CHECKING:
@@ -26,19 +26,25 @@ _line = re.compile(r"[^\r\n]*(?:\r\n|\n|\r(?=[^\n]))")
 
 def read(transport: Transport, job: str, stream: str, attempt: int, tail: int) -> str:
     """Returns what the job has written so far."""
-    return read_checked(transport, job, stream, attempt, tail)[0].decode("utf-8", "replace")
+    return read_bytes(transport, job, stream, attempt, tail).decode("utf-8", "replace")
 
 
-def read_checked(transport: Transport, job: str, stream: str, attempt: int, tail: int = 0) -> Tuple[bytes, bool]:
-    """Returns what the job has written so far, and whether a part of it is missing."""
+def read_bytes(transport: Transport, job: str, stream: str, attempt: int, tail: int = 0) -> bytes:
+    """Returns what the job has written so far. Without a tail, it raises OutputCut if a part is missing."""
     query: Dict[str, Any] = {"stream": stream, "attempt": attempt or None, "offset": -tail if tail else None}
-    data, cut = bytearray(), False
+    data = bytearray()
     while True:
         piece, chunk = _chunk(transport, job, query, 0)
         data += piece
-        cut = cut or bool(chunk.get("cut") or chunk.get("pruned")) or not tail and chunk.get("next", 0) != len(data)
+        if not tail:
+            _check_whole(job, chunk)
         if chunk.get("eof") or not piece:
-            return bytes(data), cut
+            return bytes(data)
+
+
+def _check_whole(job: str, chunk: Dict[str, Any]) -> None:
+    if chunk.get("cut") or chunk.get("pruned"):
+        raise OutputCut("part of the output of job %s is missing" % job, "read its end with logs(tail=BYTES), or all the rest with entropy logs", "conflict")
 
 
 def warn_incomplete(job: "Job", stream: str, attempt: int) -> None:
@@ -76,6 +82,7 @@ def _pieces(transport: Transport, job: str, query: Dict[str, Any]) -> Iterator[b
     """Yields the output of one attempt as it comes, until the attempt has ended."""
     while True:
         piece, chunk = _chunk(transport, job, query, WAIT)
+        _check_whole(job, chunk)
         if piece:
             yield piece
         if chunk.get("eof"):

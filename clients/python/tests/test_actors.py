@@ -16,7 +16,7 @@ from unittest import mock
 from fabric import PATIENCE, Fabric
 
 import entropy_fabric
-from entropy_fabric import Conflict, InvalidRequest, JobFailed, OutputCut, OutputCutWarning, VersionMismatch, runner
+from entropy_fabric import Conflict, InvalidRequest, JobFailed, VersionMismatch, runner
 
 PACKAGE = os.path.dirname(entropy_fabric.__file__)
 WORK = """
@@ -255,10 +255,9 @@ sys.exit(me.attempt == 1)
 
 
 class TestJobs(unittest.TestCase):
-    def test_output_that_was_cut(self):
+    def test_long_output(self):
         job = client.submit(["head", "-c", "40000000", "/dev/zero"])
-        self.assertRaises(OutputCut, job.output, PATIENCE)
-        self.assertWarns(OutputCutWarning, job.result)
+        self.assertEqual(len(job.output(PATIENCE)), 40_000_000)
         self.assertEqual(client.submit(["printf", r"\377"]).output(PATIENCE), b"\xff")
 
     def test_members_keep_their_items(self):

@@ -1,7 +1,7 @@
 // Package longlog stores output of any length in bounded space, by keeping only its head and its tail.
 //
-//	NAME               the head: the first half of the size limit
-//	NAME.end/OFFSET    the tail: the newest parts of the rest, each named by its offset
+//	NAME               the head: all that the size limit allows, except the tail
+//	NAME.end/OFFSET    the tail: the newest parts of the rest, each named by its offset; at most 8 MiB
 //
 // Offsets always refer to the complete output, so a reader can follow a growing log across dropped ranges.
 //
@@ -25,16 +25,29 @@ type Log struct {
 	Limit int64  // maximum total size of the files, in bytes; at least 8
 }
 
+const (
+	// DefaultLimit is the size limit of a job's output stream. It is meant only to keep a program that prints in an endless
+	// loop from filling a disk.
+	DefaultLimit = 4 << 30
+	// ShortLimit is the size limit at which the head is as long as the longest tail.
+	ShortLimit = 16 << 20
+)
+
 // parts is the maximum number of files in a log's tail. Starting a new file removes the oldest, so a log that has
 // reached its limit still keeps at least three quarters of a full tail.
 const parts = 4
 
-func (l Log) part() int64 { return l.Limit / (2 * parts) }
+func (l Log) part() int64 { return min(l.Limit, ShortLimit) / (2 * parts) }
 func (l Log) head() int64 { return l.Limit - parts*l.part() }
 func (l Log) end() string { return l.Name + ".end" }
 
-// slot returns the number of the part that the byte at an offset belongs to.
-func (l Log) slot(offset int64) int64 { return (offset - l.head()) / l.part() }
+// slot returns the number of the part that the byte at an offset belongs to. It is negative if a gap has ended the head early.
+func (l Log) slot(offset int64) int64 {
+	if offset < l.head() {
+		offset -= l.part() - 1 // round down
+	}
+	return (offset - l.head()) / l.part()
+}
 
 // Kept returns the offset at which the retained tail begins, for output of the given size. The bytes between the head
 // and that offset are dropped.
@@ -55,7 +68,7 @@ func (l Log) Writer(size int64) (f *os.File, at, room int64, err error) {
 		if fi, err := f.Stat(); err != nil || fi.Size() == size {
 			return f, size, l.head() - size, err
 		}
-		f.Close() // the file was written with a different size limit
+		f.Close() // the head has ended early, at a gap or at a lower size limit
 	}
 	if err := os.Mkdir(l.end(), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, 0, 0, err
@@ -79,10 +92,10 @@ func (l Log) Writer(size int64) (f *os.File, at, room int64, err error) {
 	return f, size - from, l.head() + (slot+1)*l.part() - size, err
 }
 
-// Skip advances the end of a log from size to a later offset, leaving a gap, and returns the new size. It does nothing
-// while the head is incomplete, because the head has no gaps.
+// Skip advances the end of a log from size to a later offset, leaving a gap, and returns the new size. That ends the head. It does
+// nothing while the head is shorter than a full tail, because every log keeps that much of its beginning.
 func (l Log) Skip(size, to int64) (int64, error) {
-	if size < l.head() || to <= size {
+	if size < parts*l.part() || to <= size {
 		return size, nil
 	}
 	f, _, _, err := l.Writer(to)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io/fs"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"testing"
 )
@@ -97,6 +98,37 @@ func TestKept(t *testing.T) {
 	for size, want := range map[int64]int64{0: 40, 80: 40, 81: 50, 90: 50, 91: 60, 1000: 960} {
 		if got := l.Kept(size); got != want {
 			t.Errorf("of %d bytes the end is kept from %d, want %d", size, got, want)
+		}
+	}
+}
+
+// The copy of a log with a lower limit keeps the same beginning and end, and no more.
+func TestCopyOfAShortLog(t *testing.T) {
+	t.Parallel()
+	l, size := Log{Name: filepath.Join(t.TempDir(), "out"), Limit: DefaultLimit}, int64(ShortLimit/2)
+	write := func(at int64) {
+		f, at, _, err := l.Writer(at)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		if _, err := f.WriteAt([]byte("x"), at); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(0)
+	if err := os.Truncate(l.Name, size); err != nil {
+		t.Fatal(err)
+	}
+	for to := int64(ShortLimit); to < 2*DefaultLimit; to += to / 2 {
+		if got, err := l.Skip(size, to); got != to || err != nil {
+			t.Fatalf("skipped from %d to %d, want %d: %v", size, got, to, err)
+		}
+		write(to)
+		size = to + 1
+		n, from, err := l.ReadAt(make([]byte, 2), to)
+		if list, _ := l.list(); n != 1 || from != to || err != nil || len(list) != 1 {
+			t.Fatalf("at %d: read %d bytes from %d, %v; parts %v", to, n, from, err, list)
 		}
 	}
 }

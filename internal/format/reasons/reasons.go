@@ -58,6 +58,7 @@ var (
 	OutputLost       = anywhere("output was lost") // the worker could not write it; also in an attempt's message
 	OutputCut        = anywhere("the log keeps the beginning and the end")
 	NotStored        = anywhere("was not stored completely")
+	StdoutNotStored  = anywhere("standard output " + NotStored.String())
 	StderrNotStored  = anywhere("standard error " + NotStored.String())
 	LostCommits      = prefix("the job's commits, branches and tags are not kept, in ")
 	WorkerPaths      = prefix("it had another path on the worker, which is stored in ")

@@ -240,6 +240,9 @@ func (f *Files) ReadLog(a entropy.AssignmentID, stream string, offset int64, lim
 	return bytes.Clone(b), offset + int64(len(b)), nil
 }
 
+// LogBytes is the same as LogSize, because these logs have no gaps.
+func (f *Files) LogBytes(a entropy.AssignmentID, stream string) int64 { return f.LogSize(a, stream) }
+
 // LogSize returns the size of a log in bytes.
 func (f *Files) LogSize(a entropy.AssignmentID, stream string) int64 {
 	f.mu.Lock()

@@ -3,6 +3,7 @@ package jobcmd
 import (
 	"context"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -32,7 +33,8 @@ Each wake of a named actor is an attempt. Its recent ones are all printed, oldes
 unless you pass --attempt, -f, -n, --tail or --whole.
 
 On a terminal, control sequences other than colors are escaped. With --raw, or into a
-file or a pipe, the bytes are unchanged.` + cli.RefsHelp
+file or a pipe, the bytes are unchanged. If some of the output was cut, lost or pruned,
+logs prints the rest and exits with 5, except on a terminal.` + cli.RefsHelp
 
 func logsCommand(a *cli.App) *cobra.Command {
 	var f logsFlags
@@ -51,7 +53,7 @@ func logsCommand(a *cli.App) *cobra.Command {
 	s.Lookup("member").DefValue = "0" // hides the default in the help
 	lines := s.IntP("lines", "n", 0, "print only the last `LINES` lines")
 	s.Int64Var(&f.tail, "tail", 0, "print only the last `BYTES` bytes (for lines, use -n)")
-	s.BoolVar(&f.whole, "whole", false, "fail with exit code 5 if any of the output was cut, lost or pruned")
+	s.BoolVar(&f.whole, "whole", false, "exit with 5 for incomplete output even on a terminal")
 	s.BoolVar(&f.raw, "raw", false, "do not escape control sequences on a terminal")
 	return a.Command(withOriginal(c), func(ctx context.Context, args []string) error {
 		if s.Changed("lines") {
@@ -77,11 +79,17 @@ func logs(ctx context.Context, a *cli.App, f logsFlags, ref string) error {
 	if err != nil {
 		return err
 	}
-	if f.whole {
-		service = uncutLogs{service}
+	checked := &checkedLogs{Client: service}
+	if err := newLogPrinter(a, checked, f).jobOrArray(ctx, id); err != nil || cli.IsTerminal(a.Stdout) && !f.whole {
+		return err
 	}
-	p := newLogPrinter(a, service, f)
-	err = p.jobOrWakes(ctx, id)
+	return checked.missing
+}
+
+// jobOrArray prints the logs of a job, or of an array's members.
+func (p *logPrinter) jobOrArray(ctx context.Context, id entropy.JobID) error {
+	a, service := p.a, p.service
+	err := p.jobOrWakes(ctx, id)
 	if entropy.ErrorCode(err) == entropy.CodeNotFound { // an array has no log of its own
 		if j, missing := service.Job(ctx, id); missing == nil && j.Array != nil {
 			return p.array(ctx, j)
@@ -99,14 +107,18 @@ func logs(ctx context.Context, a *cli.App, f logsFlags, ref string) error {
 	return nil
 }
 
-// uncutLogs wraps a client so that Log returns an error if any output is missing.
-type uncutLogs struct{ cli.Client }
+// checkedLogs wraps a client, to learn whether any of the output that is read is missing.
+type checkedLogs struct {
+	cli.Client
+	once    sync.Once
+	missing error
+}
 
 // Log implements cli.Client.
-func (s uncutLogs) Log(ctx context.Context, q entropy.LogQuery) (entropy.LogChunk, error) {
+func (s *checkedLogs) Log(ctx context.Context, q entropy.LogQuery) (entropy.LogChunk, error) {
 	chunk, err := s.Client.Log(ctx, q)
-	if err == nil {
-		err = chunk.CheckWhole(q)
+	if missing := chunk.CheckWhole(q); missing != nil {
+		s.once.Do(func() { s.missing = missing })
 	}
 	return chunk, err
 }
