@@ -26,6 +26,13 @@ func (n *Node) prepare(ctx context.Context, a *jobs.Assignment) (err error) {
 			return ctx.Err()
 		}
 	}
+	if stdin, others := a.Spec.SplitStdin(); stdin != nil {
+		if err := n.fetchStdin(ctx, a, stdin); err != nil {
+			return fmt.Errorf("standard input: %w", err)
+		}
+		a = new(*a)
+		a.Spec.Inputs = others
+	}
 	if a.Spec.NeedsTrees() || n.mounts(&a.Spec) {
 		err = n.fetchLayers(ctx, a)
 	} else if len(a.Spec.Inputs) > 0 {
@@ -35,6 +42,20 @@ func (n *Node) prepare(ctx context.Context, a *jobs.Assignment) (err error) {
 		return err
 	}
 	return n.restore(ctx, a)
+}
+
+// fetchStdin copies a job's standard input into its workspace.
+func (n *Node) fetchStdin(ctx context.Context, a *jobs.Assignment, stdin *entropy.Input) error {
+	d, err := n.makeDir(a)
+	if err != nil {
+		return err
+	}
+	root, err := os.OpenRoot(d.Path())
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return n.fetchInput(ctx, []inputPlace{{dir: d.Path(), root: root}}, stdin)
 }
 
 // fetchInputs copies a job's inputs into its input directory, and also into its working directory if that is a

@@ -65,6 +65,7 @@ func newBox(n *environment, halted <-chan struct{}) (*box, error) {
 		Mounts: []container.Mount{{Source: n.place.dir.Scratch(), Target: boxWork}},
 		Labels: map[string]string{container.LabelAssignment: string(a.AssignmentID), container.LabelSpool: n.e.spool.ID(),
 			container.LabelSupervisor: n.e.containers.self}}
+	spec.Input = n.item.Stdin
 	if console := a.Spec.Console; console != nil {
 		spec.Input, spec.Terminal = true, console.TTY
 	}

@@ -46,6 +46,7 @@ type StartItem struct {
 	Assignment jobs.Assignment    `json:"assignment"`
 	Trust      time.Duration      `json:"trust"`              // until when the lease can be trusted, on the boot clock
 	MaxLog     int64              `json:"max_log,omitempty"`  // bytes kept of each output stream; 0 means DefaultMaxLog
+	Stdin      bool               `json:"stdin,omitempty"`    // its workspace has its standard input
 	Runtime    *container.Runtime `json:"runtime,omitempty"`  // the container runtime; nil if the job has no image
 	GPUs       device.Grant       `json:"gpus,omitzero"`      // settings that expose its GPUs
 	As         runas.Account      `json:"as,omitzero"`        // the account that it runs as

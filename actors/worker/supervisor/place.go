@@ -66,7 +66,7 @@ func (p *place) make(x *spool.Exit, s *shortage) (err error) {
 // makeWorkspace reuses the directories of an earlier run, or creates a new workspace.
 func (p *place) makeWorkspace() error {
 	a, as := &p.item.Assignment, &p.item.As
-	if s := &a.Spec; s.HasInputs() || s.NeedsTrees() || s.Checkpoint != nil || s.Actor || s.Image != "" || s.Pool != nil || a.Members > 0 {
+	if s := &a.Spec; s.HasInputs() || s.NeedsTrees() || s.Checkpoint != nil || s.Actor || s.Image != "" || s.Pool != nil || a.Members > 0 || p.item.Stdin {
 		return p.dir.Make() // no reuse, because the worker itself puts files there
 	}
 	of := owner{a.Spec.Tenant, a.Submitter, as.UID, as.GID, as.Own}
@@ -180,6 +180,12 @@ func (p *place) removeTemp() {
 	if err := p.e.root.RemoveTemp(p.item.Assignment.AssignmentID); err != nil {
 		p.e.log.Warn("cannot remove a temporary directory yet", slog.Any("error", err), slog.String("assignment_id", string(p.item.Assignment.AssignmentID)))
 	}
+}
+
+// openStdin opens the job's standard input with the rights of its account, because its setup may have replaced the file.
+func (p *place) openStdin() (f *os.File, err error) {
+	err = p.item.As.Do(func() (err error) { f, err = jobfs.Open(p.dir.Stdin()); return err })
+	return f, err
 }
 
 // maxInputWarnings limits how many inputs get a warning of their own.

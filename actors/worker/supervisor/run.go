@@ -325,8 +325,15 @@ func (r *run) runProgram(c *jobs.Completion, b *slot) error {
 
 // spawn starts the run's process, unless the run has already been stopped. It replaces the slot's cgroup if that is gone:
 // systemd removes a unit's empty cgroups when the unit stops or restarts, although the supervisor keeps running.
-func (r *run) spawn(b *slot) error {
-	err := r.spawnIn(b)
+func (r *run) spawn(b *slot) (err error) {
+	stdin := cmp.Or(r.stdin, r.e.null)
+	if r.item.Stdin {
+		if stdin, err = r.place.openStdin(); err != nil {
+			return workerFault(fmt.Errorf("open the standard input: %w", err))
+		}
+		defer stdin.Close()
+	}
+	err = r.spawnIn(b, stdin)
 	for err != nil && b.cgroup != nil && b.cgroup.removed() {
 		replacement, failure := r.e.groups.open()
 		if failure != nil {
@@ -334,13 +341,13 @@ func (r *run) spawn(b *slot) error {
 		}
 		b.cgroup.close()
 		b.cgroup = replacement
-		err = r.spawnIn(b)
+		err = r.spawnIn(b, stdin)
 	}
 	return err
 }
 
 // spawnIn is [run.spawn] with the slot's present cgroup.
-func (r *run) spawnIn(b *slot) error {
+func (r *run) spawnIn(b *slot, stdin *os.File) error {
 	job := r.place.jobEnvironment(r.directory.view)
 	p, err := r.program(&environment{e: r.e, item: &r.item, place: &r.place, job: job, view: r.directory.view, batch: r.batch, activated: r.setup.activated})
 	p.temp = r.place.temp
@@ -360,7 +367,7 @@ func (r *run) spawnIn(b *slot) error {
 	}
 	session := r.box == nil && (r.batch != nil || r.item.Assignment.LaunchesFirst())
 	attr := &syscall.ProcAttr{Dir: r.place.workdir(), Env: p.env,
-		Files: []uintptr{cmp.Or(r.stdin, r.e.null).Fd(), b.out.w.Fd(), b.err.w.Fd()},
+		Files: []uintptr{stdin.Fd(), b.out.w.Fd(), b.err.w.Fd()},
 		Sys:   &syscall.SysProcAttr{Setpgid: !session, Setsid: session}}
 	if r.box == nil {
 		attr.Dir = cmp.Or(r.directory.view.Path(), attr.Dir)

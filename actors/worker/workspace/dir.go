@@ -23,6 +23,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/pristine"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 )
 
@@ -148,6 +149,9 @@ func (d Dir) Artifacts() string { return d.path + "/artifacts" }
 
 // Inputs returns the directory of the inputs.
 func (d Dir) Inputs() string { return d.path + "/inputs" }
+
+// Stdin returns the path of the job's standard input, if it has one.
+func (d Dir) Stdin() string { return d.path + "/" + jobs.StdinPath }
 
 // InputsOrEmpty returns the directory of the inputs, or an empty one that all
 // assignments without inputs share.

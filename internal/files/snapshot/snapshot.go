@@ -327,12 +327,17 @@ type Blob struct {
 	Files  int    // number of files in it
 	Local  string // the local file or directory that the blob was made from
 
+	Open io.ReaderAt // if not nil, it has the content, and Local only names it
+
 	content func() ([]byte, error) // if nil, the content is read from Local
 	source  *source                // set if Local is a file of a snapshot
 }
 
 // with calls f with the blob's content.
 func (b *Blob) with(f func(io.ReadSeeker) error) error {
+	if b.Open != nil {
+		return f(io.NewSectionReader(b.Open, 0, b.Size))
+	}
 	if b.content != nil {
 		content, err := b.content()
 		if err != nil {

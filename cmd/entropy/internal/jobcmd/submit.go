@@ -24,6 +24,8 @@ Otherwise the job starts in a new directory that contains only its inputs. If th
 local file, such as ./train, it is uploaded too. For the other ways to move files, such as
 --project, --input and --artifact, see docs/reference/results.md.
 
+A file on standard input, as in "< input.txt", becomes that of the job. A pipe does not.
+
 submit prints only the ID of the job or array on standard output. It generates the ID
 before sending the request, so a request that is repeated after a network error never
 creates a second job. --wait waits for the job to finish.
@@ -86,6 +88,9 @@ func submitCommand(a *cli.App) *cobra.Command {
 
 func submitJob(ctx context.Context, a *cli.App, f *submit.Flags, wait waitFlags, args []string) error {
 	sub, files, err := submit.Prepare(ctx, a, f, args)
+	if err == nil {
+		files, err = files.WithStdin(a, &sub.Spec)
+	}
 	if err != nil {
 		return err
 	}

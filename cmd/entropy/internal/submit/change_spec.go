@@ -153,6 +153,14 @@ func keepBatch(sub *entropy.Submission, old *entropy.JobSpec, reshaped bool) err
 	return nil
 }
 
+// takeInputs replaces a job's inputs, but not its standard input.
+func takeInputs(to, from *spec) {
+	stdin, _ := to.SplitStdin()
+	if to.Inputs, to.InputTrees = from.Inputs, from.InputTrees; stdin != nil {
+		to.Inputs = append(slices.Clip(to.Inputs), *stdin)
+	}
+}
+
 // takeNodes returns a function that copies one multi-node setting and keeps the others.
 func takeNodes(take func(to, from *entropy.Nodes)) func(to, from *entropy.JobSpec) {
 	return func(to, from *entropy.JobSpec) {
@@ -187,7 +195,6 @@ func takeCheckpoint(take func(to, from *saves)) func(to, from *spec) {
 
 func takeLabels(to, from *spec)  { to.Labels = Overlay(to.Labels, from.Labels) }
 func takeRequire(to, from *spec) { to.Require = Overlay(to.Require, from.Require) }
-func takeInputs(to, from *spec)  { to.Inputs, to.InputTrees = from.Inputs, from.InputTrees }
 
 func takeProject(to, from *spec) { (&entropy.RetryChanges{Project: from.Project}).Apply(to) }
 

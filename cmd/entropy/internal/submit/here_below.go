@@ -56,7 +56,9 @@ func moveBack(spec *entropy.JobSpec) (start string) {
 func renamePaths(spec *entropy.JobSpec, dir string, rename func(dir, name string) string) {
 	spec.Inputs, spec.Artifacts = slices.Clone(spec.Inputs), slices.Clone(spec.Artifacts)
 	for i := range spec.Inputs {
-		spec.Inputs[i].Path = rename(dir, spec.Inputs[i].Path)
+		if in := &spec.Inputs[i]; in.Path != jobs.StdinPath {
+			in.Path = rename(dir, in.Path)
+		}
 	}
 	for i, pattern := range spec.Artifacts {
 		spec.Artifacts[i] = rename(strings.NewReplacer("*", "[*]", "?", "[?]", "[", "[[]").Replace(dir), strings.TrimPrefix(pattern, "./"))

@@ -3,6 +3,7 @@ package submit
 import (
 	"context"
 	"errors"
+	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -22,6 +23,7 @@ import (
 // inputFile is a local file or directory that is uploaded with a job.
 type inputFile struct {
 	local string
+	open  io.ReaderAt // set for standard input, which has no path
 	entropy.Input
 
 	dir     *snapshot.Snapshot // set for a directory uploaded as a tree; Input then has only a path
@@ -169,7 +171,7 @@ func (files Files) Upload(ctx context.Context, a *cli.App, service cli.Client, p
 	var blobs []snapshot.Blob
 	for i := range files {
 		if f := &files[i]; f.dir == nil && !f.Dir {
-			blobs = append(blobs, snapshot.Blob{SHA256: f.SHA256, Size: f.Size, Files: 1, Local: f.local})
+			blobs = append(blobs, snapshot.Blob{SHA256: f.SHA256, Size: f.Size, Files: 1, Local: f.local, Open: f.open})
 		} else {
 			blobs = append(blobs, f.blobs...)
 		}
