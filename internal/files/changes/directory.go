@@ -59,7 +59,7 @@ type Directory struct {
 	written []Written
 	placed  map[string]string // a path for each hash that has arrived
 
-	replaced, rewritten, moved, saved, recoverable, unseen, mixed, aside, respelled, removed, spared []string
+	replaced, rewritten, moved, saved, recoverable, unseen, missed, mixed, aside, respelled, removed, spared []string
 }
 
 // Written is a file that a fetch has written.
@@ -286,6 +286,8 @@ func (d *Directory) place(ctx context.Context, c *change, draft *download.Draft)
 func (d *Directory) keepReplaced(ctx context.Context, c *change, local string) error {
 	f := d.record.latest[c.Path]
 	switch {
+	case c.Missed(local):
+		return d.moveAside(ctx, c.Owner()+".before", c.Path, local, &d.missed)
 	case f.version != local && !c.Failed && c.startedFrom(local):
 		d.rewritten = append(d.rewritten, c.Path)
 		return nil

@@ -351,7 +351,7 @@ func (f *fetcher) summarize() {
 		f.Notef("warning: %s", text)
 	}
 	list("warning: job %s did not succeed, so its files may be incomplete", f.failed)
-	list("warning: your database has changed, so it was kept; the job's version is %s; to adopt it, copy those files together", f.apart)
+	list("warning: your database has changed, so it was kept; the job's version is %s; to adopt it, copy it with any log", f.apart)
 	list("warning: before you adopt another version of a database, delete your %s, which would undo or damage it", f.ownLogs)
 	list("warning: files from before a crash or a power cut may be half written, so they are in %s", f.lost)
 	list("the files that only earlier attempts wrote are in %s", f.earlier)
@@ -364,6 +364,8 @@ func (f *fetcher) summarize() {
 	f.listRoutine("previous results: %s", f.dir.recoverable)
 	f.listRoutine("kept your earlier versions as %s", f.dir.saved)
 	list("warning: the job created files that you had but did not ship; your versions have moved to %s", f.dir.unseen)
+	list("warning: the job started without files that its dependencies changed in different ways, and created new ones; "+
+		"your versions have moved to %s", f.dir.missed)
 	list("changed or deleted since an earlier fetch, and not fetched again: %s; to get them back, fetch into another directory with -O", f.undone)
 	f.listRoutine("moved what the job deleted to %s", f.dir.removed)
 	list("warning: the job deleted %s; your versions differ from those that it had, so they stay", f.dir.spared)

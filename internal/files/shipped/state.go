@@ -195,6 +195,15 @@ func (e *Entry) Mark() string {
 // Supersedes reports whether e was derived from the content of old, a file in the submitter's directory.
 func (e *Entry) Supersedes(old *Entry) bool { return slices.Contains(e.Replaces, old.Version()) }
 
+// contestedVersion marks the point in [Entry.Replaces] at which a job found nothing at a contested path.
+const contestedVersion = "contested"
+
+// Missed reports whether a version in e's history never reached e's job, because later jobs contested the path.
+func (e *Entry) Missed(version string) bool {
+	i := slices.Index(e.Replaces, fmt.Sprintf("%.16s", version))
+	return i >= 0 && slices.Contains(e.Replaces[i:], contestedVersion)
+}
+
 // replace records that e replaces the given entries, which are ordered oldest first, and everything that they replaced.
 func (e *Entry) replace(olds ...*Entry) {
 	var follows, replaces []string
@@ -206,6 +215,9 @@ func (e *Entry) replace(olds ...*Entry) {
 		}
 		if old != e {
 			replaces = append(replaces, old.Version())
+		}
+		if old != e && old.Contested() {
+			replaces = append(replaces, contestedVersion)
 		}
 		if len(olds) > maxReplaced/2 && old.array != "" {
 			follows = append(follows, old.array)
