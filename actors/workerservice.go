@@ -3,6 +3,7 @@ package actors
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
@@ -13,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/uidrange"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // caller identifies the calling worker by its credential, and returns its ID and session.
@@ -130,11 +132,28 @@ func (s *System) Claim(ctx context.Context, r jobs.ClaimRequest) (jobs.ClaimRepl
 		return jobs.ClaimReply{}, entropy.Errorf(entropy.CodeStale, "a restore or promotion may have lost accounts that %s has", w).WithHint("register again")
 	}
 	reply, err := answer[jobs.ClaimReply](ctx, ref.Ask(ctx, &fleet.Claim{ClaimRequest: r}))
-	reply.Assignments = s.withLostLocks(ctx, reply.Assignments)
+	reply.Assignments, reply.Ahead = s.markUntrusted(s.withLostLocks(ctx, reply.Assignments)), s.markUntrusted(reply.Ahead)
 	if needsAccounts {
 		reply.Assignments, reply.Ahead = s.accounts.Fill(ctx, reply.Assignments), s.accounts.Fill(ctx, reply.Ahead)
 	}
 	return reply, err
+}
+
+// markUntrusted sets Untrusted in the assignments that are not an admin's. It changes a copy, because the worker's session
+// keeps the list.
+func (s *System) markUntrusted(list []jobs.Assignment) []jobs.Assignment {
+	if s.cfg.User == nil {
+		return list
+	}
+	list = slices.Clone(list)
+	for i := range list {
+		if i > 0 && list[i].Submitter == list[i-1].Submitter {
+			list[i].Untrusted = list[i-1].Untrusted
+		} else {
+			list[i].Untrusted = !rights.AdminOwns(list[i].Submitter, s.cfg.User)
+		}
+	}
+	return list
 }
 
 // needsAccounts reports whether a worker runs jobs under users' lasting accounts.

@@ -27,7 +27,7 @@ func TestWindowsCLI(t *testing.T) {
 	bed := testbed.New(t)
 	buildForWindows(t, bed)
 	bed.Account = testbed.Nobody
-	bed.Up("--slots 4 --limits off --container-runtime none")
+	bed.Up("--slots 4 --run-as worker --limits off --container-runtime none")
 	bed.Until("entropy workers | grep alive")
 	bed.Sh("entropy user add ann > ann.token")
 	first := newLaptop(t, bed, "profile")

@@ -150,7 +150,8 @@ func OpenWorker(ctx context.Context, cfg WorkerConfig) (*Worker, error) {
 		return nil, err
 	}
 	w.clients = &actorClients{conf: &cfg, servers: w.server}
-	w.node, err = worker.New(worker.Config{DataDir: filepath.Join(cfg.DataDir, workerState),
+	_, elsewhere := os.Stat(filepath.Join(cfg.DataDir, "..", identity.SealKeyFile)) // by default, DataDir is inside the control plane's
+	w.node, err = worker.New(worker.Config{DataDir: filepath.Join(cfg.DataDir, workerState), BesideControl: cfg.Control != nil || elsewhere == nil,
 		Home: cfg.DataDir, Name: cfg.Name, Slots: cfg.Slots, ActorSlots: cfg.ActorSlots, Labels: cfg.Labels, Resources: cfg.Resources,
 		Service: service, Secrets: service, Handlers: w.clients.wrap(), Exec: !cfg.NoCommands, SupervisorCommand: cfg.SupervisorCommand,
 		ContainerRuntime: cfg.ContainerRuntime, ContainerArgs: cfg.ContainerArgs, ShowGPUs: cfg.ShowGPUs, HealthCheck: cfg.HealthCheck,

@@ -22,7 +22,7 @@ type userBench struct {
 func newUserBench(b *testing.B) userBench {
 	b.Helper()
 	bed := testbed.New(b)
-	control := bed.Up("--slots 8 --no-analyzer")
+	control := bed.Up("--slots 8 --no-analyzer --run-as worker")
 	bed.Until("entropy workers | grep alive")
 	bed.Sh("umask 077; entropy user add ann > ann")
 	bed.Env = append(bed.Env, "ENTROPY_TOKEN_FILE="+bed.Dir+"/ann")

@@ -73,6 +73,9 @@ type Config struct {
 	// [RunAsAuto], or an account name. Groups may follow, as in "job:video,data". The worker must run as root to use
 	// any account other than its own.
 	RunAs string
+	// BesideControl means that the worker's account can read the control plane's files. If [RunAsAuto] selects that account,
+	// the node runs only admins' jobs.
+	BesideControl bool
 	// UIDRange is the range of UIDs that the worker accepts for users' lasting accounts, as FIRST-LAST. "" means the
 	// control plane's default.
 	UIDRange string

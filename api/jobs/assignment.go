@@ -132,6 +132,8 @@ type Assignment struct {
 	Rank         int               `json:"rank,omitempty"`        // member's rank in a multi-node job, from 0
 	Members      int               `json:"members,omitempty"`     // number of members; 0 for a single-node job
 	Ancestors    []core.JobID      `json:"ancestors,omitempty"`   // see Lineage
+	// Untrusted means that the job is not an admin's, so it must not get to read the control plane's files.
+	Untrusted bool `json:"untrusted,omitempty"`
 	// Account is the lasting account of the job's owner, for a worker that uses such accounts.
 	Account *Account `json:"account,omitempty"`
 	// AccountError explains why such a worker got no Account.

@@ -134,7 +134,7 @@ func TestWorkerThatIsNotRoot(t *testing.T) {
 	if got := b.ok(t, "logs", id); got != strconv.Itoa(uid)+"\nreads\n" {
 		t.Errorf("a job says %q", got)
 	}
-	if got := doctorOf(t, b, data); !strings.Contains(got, "warn") || !strings.Contains(got, "admin.token") {
+	if got := doctorOf(t, b, data); !strings.Contains(got, "under the worker's account") {
 		t.Errorf("the doctor says %q", got)
 	}
 	if log := r.Log(); strings.Count(log, "--mem is not enforced on this worker") != 1 || !strings.Contains(log, "Limits:  --mem is not enforced") {

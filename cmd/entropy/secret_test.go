@@ -11,7 +11,7 @@ import (
 // removed. Invalid input is reported.
 func TestSecretCommands(t *testing.T) {
 	data := t.TempDir()
-	r := startRole(t, "up", "--data", data, "--listen", "127.0.0.1:0", "--name", "here")
+	r := startRole(t, "up", "--data", data, "--listen", "127.0.0.1:0", "--name", "here", "--run-as", "worker")
 	admin := r.client(t, data)
 	alice := r.signIn(t, admin.ok(t, "user", "add", "alice"))
 	alice.app.Stdin = strings.NewReader("of standard input\n")

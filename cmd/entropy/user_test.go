@@ -27,7 +27,7 @@ func (r *role) signIn(t *testing.T, token string) *bench {
 func TestTwoPeople(t *testing.T) {
 	testenv.Integration(t)
 	data := t.TempDir()
-	r := startRole(t, "up", "--data", data, "--listen", "127.0.0.1:0", "--name", "here")
+	r := startRole(t, "up", "--data", data, "--listen", "127.0.0.1:0", "--name", "here", "--run-as", "worker")
 	admin := r.client(t, data)
 	alice := r.signIn(t, admin.ok(t, "user", "add", "alice"))
 	bob := r.signIn(t, "\ufeff"+admin.ok(t, "user", "add", "bob", "--note", "the new one")+"\r\n")

@@ -129,3 +129,13 @@ func CheckAuthor(who core.Principal, s *entropy.ScheduleSpec) error {
 func IsAdmin(who core.Principal) bool {
 	return who.Role == "" || who.Role == core.RoleAdmin || who.Role == core.RolePerson && who.Level == core.RoleAdmin
 }
+
+// AdminOwns reports whether a job's recorded owner is an admin now. The owner "tenant:NAME" is none: it stands for a user who
+// has lost the job. Any other owner that is not a user is an admin token, a schedule of one, or the control plane itself.
+func AdminOwns(owner string, lookUp func(principal string) (core.Principal, bool)) bool {
+	if _, person := User(owner); !person {
+		return !strings.HasPrefix(owner, "tenant:")
+	}
+	who, ok := lookUp(owner)
+	return ok && who.Level == core.RoleAdmin
+}

@@ -49,7 +49,7 @@ export class Lab {
   constructor(name, flags = []) {
     this.dir = `${LAB}/${name}`;
     this.cwd = this.dir; // of commands
-    this.flags = flags;
+    this.flags = process.getuid() === 0 ? flags : ["--run-as", "worker", ...flags]; // the lab's users run jobs
     this.env = { ...process.env, HOME: this.dir, XDG_CONFIG_HOME: `${this.dir}/config`, XDG_STATE_HOME: `${this.dir}/state`, ENTROPY_TOKEN_FILE: `${this.dir}/data/admin.token` };
     mkdirSync(this.dir, { recursive: true });
   }

@@ -24,8 +24,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/connect"
 )
 
-// flags keep the cluster off the network and off the default ports, and run its jobs under the user's own account.
-const flags = "--listen 127.0.0.1:0 --nats-listen 127.0.0.1:0 --no-gossip --no-discovery --run-as worker --log-level warn"
+// flags keep the cluster off the network and off the default ports.
+const flags = "--listen 127.0.0.1:0 --nats-listen 127.0.0.1:0 --no-gossip --no-discovery --log-level warn"
 
 // markerFile holds the URL of the last automatic start. Another URL in the data directory shows that the user has since
 // started the cluster with flags of their own.
@@ -129,8 +129,10 @@ func keepJobAccounts(dir string) error {
 
 // start runs entropy up in a session of its own, and waits until its worker has registered.
 func start(data string) (pid int, err error) {
+	args := append([]string{"up", "--data", data}, strings.Fields(flags)...)
 	self, err := os.Executable()
 	if err == nil && os.Geteuid() == 0 {
+		args = append(args, "--run-as", worker.RunAsWorker) // root's jobs run under its own account, like any other user's
 		err = keepJobAccounts(filepath.Join(data, "worker"))
 	}
 	if err != nil {
@@ -141,7 +143,7 @@ func start(data string) (pid int, err error) {
 		return 0, err
 	}
 	defer log.Close()
-	up := exec.Command(self, append([]string{"up", "--data", data}, strings.Fields(flags)...)...)
+	up := exec.Command(self, args...)
 	up.Dir, up.Stderr, up.SysProcAttr = "/", log, &syscall.SysProcAttr{Setsid: true}
 	greeting, err := up.StdoutPipe()
 	if err == nil {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/entropy-fabric/entropy/actors/worker"
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
-	"github.com/entropy-fabric/entropy/fabric"
 )
 
 // examineJobs reports which account runs the local worker's jobs, and what that lets them read. dir is the data
@@ -29,14 +28,12 @@ func examineJobs(dir string) []finding {
 			return []finding{failure(subject, err)}
 		}
 		st, ok := fi.Sys().(*syscall.Stat_t)
-		return append([]finding{jobsFinding(subject, dir, g.Now, ok && st.Uid == 0)}, examineHost(filepath.Dir(state))...)
+		return append([]finding{jobsFinding(subject, g.Now, ok && st.Uid == 0)}, examineHost(filepath.Dir(state))...)
 	}
 	return nil
 }
 
-func jobsFinding(subject, dir, now string, root bool) finding {
-	_, err := os.Stat(filepath.Join(dir, fabric.AdminTokenFile))
-	beside := err == nil // a control plane shares the directory
+func jobsFinding(subject, now string, root bool) finding {
 	switch {
 	case now == worker.RunAsJob:
 		return finding{subject, levelOK, "each job runs under its own account", ""}
@@ -51,9 +48,6 @@ func jobsFinding(subject, dir, now string, root bool) finding {
 	case root:
 		return finding{subject, levelWarn, "jobs run as root: they can read and change everything on this host, including tokens and keys",
 			"start the worker with --run-as job; see docs/security/job-isolation.md for the effect on jobs"}
-	case beside:
-		return finding{subject, levelWarn, "jobs run under the control plane's account, so they can read admin.token and act as an administrator",
-			"if other users submit jobs, run entropy up as root, or run entropy control and entropy worker under separate accounts"}
 	}
 	return finding{subject, levelOK,
 		"jobs run under the worker's account and can read each other's files and the worker's key; a worker that runs as root gives each job its own account", ""}

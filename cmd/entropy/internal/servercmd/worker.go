@@ -81,7 +81,8 @@ func (f *workerFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.runAs, "run-as", worker.RunAsAuto,
 		"`ACCOUNT` that runs jobs: login-account (the user's login), user-account (one per user), job (one per job), submitter, worker "+
 			"or an account name, optionally with groups, "+
-			"as in job:video (default: job if the worker is root and has never run jobs as root, otherwise worker)")
+			"as in job:video (default: job if the worker is root and has never run jobs as root; otherwise worker, "+
+			"and inside a control plane's data directory only for admins' jobs)")
 	s.StringVar(&f.uidRange, "uid-range", uidrange.Default, "for lasting accounts, accept only the UIDs `FIRST-LAST` from the control plane")
 	s.StringVar(&f.homeSize, "home-size", "",
 		"remove caches from a lasting account's home directory that exceeds this `SIZE` (default: a tenth of the disk, at least 4Gi)")
