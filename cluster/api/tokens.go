@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"net/http"
+	"slices"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/auth"
@@ -67,11 +68,43 @@ func (s *Server) createToken(w *response, r *http.Request) error {
 	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &spec), spec.Validate(), err, s.checkStandbyToken(&spec)); err != nil {
 		return err
 	}
+	if spec.Role == core.RolePerson && spec.Tenant == "" {
+		if err := s.checkOwnTenant(r.Context(), spec.Name); err != nil {
+			return err
+		}
+	}
 	t, err := tokens.Create(r.Context(), spec)
 	if err != nil {
 		return err
 	}
 	return answer(w, http.StatusCreated, t)
+}
+
+// checkOwnTenant refuses to give a new user the tenant of their name if it already has users, jobs or secrets.
+func (s *Server) checkOwnTenant(ctx context.Context, name string) error {
+	tokens, err := s.conf.Tokens.List(ctx)
+	if err != nil {
+		return err
+	}
+	var namesake auth.TokenInfo
+	for _, t := range tokens { // oldest first
+		if t.Role == core.RolePerson && t.Name == name {
+			namesake = t
+		}
+	}
+	if namesake.State == auth.TokenActive || namesake.State == auth.TokenExpired && namesake.Tenant == name {
+		return nil // not a new user: Create refuses the first, and renews the second
+	}
+	page, err := s.conf.Service.Jobs(ctx, entropy.JobFilter{Tenant: name, Limit: 1, OmitEnv: true})
+	if err != nil {
+		return err
+	}
+	if len(page.Jobs) > 0 || slices.ContainsFunc(tokens, func(t auth.TokenInfo) bool { return t.Tenant == name }) ||
+		s.conf.Secrets != nil && slices.ContainsFunc(s.conf.Secrets.List(ctx), func(x auth.SecretInfo) bool { return x.Tenant == name }) {
+		return entropy.Errorf(entropy.CodeConflict, "tenant %s already exists, and a new user in it would get its jobs, files and secrets", name).
+			WithHint("choose a new tenant with --tenant NAME, or join this one with --tenant %s", name)
+	}
+	return nil
 }
 
 func (s *Server) listTokens(w *response, r *http.Request) error {

@@ -51,7 +51,7 @@ func TestUserAccountsLast(t *testing.T) {
 	bed.Sh("mkdir -m 700 own && chown %.5s own && cd own && ENTROPY_TOKEN_FILE=../alice.token entropy sbatch --wait --wrap 'echo $XDG_CACHE_HOME >cache'", alice)
 	bed.Sh("grep -x %s/.cache own/cache", home)
 	runAs(bed, "bob", "", "test ! -r "+home+"/notes; touch ~/own")
-	bed.Sh("entropy user rm bob && entropy user add bob >bob.token")
+	bed.Sh("entropy user rm bob && entropy user add bob --tenant bob >bob.token")
 	runAs(bed, "bob", "", "test ! -e ~/own")
 
 	runAs(bed, "alice", "", "mkdir -p ~/.cache/hub; head -c 2M /dev/urandom >~/.cache/hub/model")

@@ -51,7 +51,7 @@ func userAddCommand(a *cli.App) *cobra.Command {
 		Args: cli.Argument(1, 1, "a name"),
 	}
 	roleFlag(c, &spec.Level, string(core.RoleUser))
-	c.Flags().StringVar(&spec.Tenant, "tenant", "", "the user's `TENANT` (default: the user's name)")
+	c.Flags().StringVar(&spec.Tenant, "tenant", "", "the user's `TENANT` (default: a new one with the user's name)")
 	cli.DurationVar(c.Flags(), &ttl, "ttl", 0, "lifetime of the user's token, by the control plane's clock (default: never expires)")
 	c.Flags().StringVar(&spec.Note, "note", "", "free `TEXT`, shown by entropy user ls")
 	return a.Command(c, func(ctx context.Context, args []string) error {
@@ -70,8 +70,6 @@ func userAddCommand(a *cli.App) *cobra.Command {
 		}
 		if unknown == nil {
 			a.Notef("this renews the expired user %[1]s, who keeps their work; for another person, run entropy user rm %[1]s and add them again", cli.Printable(t.Name))
-		} else if spec.Tenant == "" {
-			warnOfUsedTenant(ctx, a, service, &t.TokenInfo)
 		}
 		server, err := a.Finder().Address()
 		if err != nil {

@@ -90,17 +90,3 @@ func noteSchedules(ctx context.Context, a *cli.App, service cli.Client, principa
 	}
 	return err
 }
-
-// warnOfUsedTenant warns if a new user's default tenant is already in use.
-func warnOfUsedTenant(ctx context.Context, a *cli.App, service cli.Client, user *auth.TokenInfo) {
-	jobs, noJobs := service.Jobs(ctx, entropy.JobFilter{Tenant: user.Tenant, Limit: 1})
-	secrets, noSecrets := service.Secrets(ctx)
-	tokens, noTokens := service.Tokens(ctx)
-	if len(jobs.Jobs) > 0 || slices.ContainsFunc(secrets, func(s auth.SecretInfo) bool { return s.Tenant == user.Tenant }) ||
-		slices.ContainsFunc(tokens, func(t auth.TokenInfo) bool { return t.ID != user.ID && t.Tenant == user.Tenant }) {
-		a.Notef("warning: tenant %s already exists, so this user gets its jobs, files, schedules and secrets; for a new one, run: "+
-			"entropy user set %s --tenant NAME", cli.Printable(user.Tenant), cli.Printable(user.Name))
-	} else if err := cmp.Or(noJobs, noSecrets, noTokens); err != nil {
-		a.Notef("warning: cannot check whether tenant %s already exists: %v", cli.Printable(user.Tenant), err)
-	}
-}

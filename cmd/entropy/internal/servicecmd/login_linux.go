@@ -65,7 +65,7 @@ func loginToken(ctx context.Context, admin *entropy.Client, saved, name string) 
 			return "", nil
 		}
 	}
-	created, err := admin.CreateToken(ctx, auth.TokenSpec{Role: core.RolePerson, Level: core.RoleAdmin, Name: name})
+	created, err := admin.CreateToken(ctx, auth.TokenSpec{Role: core.RolePerson, Level: core.RoleAdmin, Name: name, Tenant: name})
 	if code := entropy.ErrorCode(err); code == entropy.CodeConflict || code == entropy.CodeInvalid { // the user name is taken or invalid
 		created, err = admin.CreateToken(ctx, auth.TokenSpec{Role: core.RoleAdmin, Note: "login of " + name})
 	}
