@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -58,7 +59,7 @@ type ControlConfig struct {
 	// Insecure serves plain HTTP on addresses other than loopback. By default those use TLS, with a certificate
 	// from the cluster's own CA.
 	Insecure bool
-	// TLS serves TLS on loopback too; it excludes Insecure.
+	// TLS requires TLS on loopback too, where it is otherwise optional; it excludes Insecure.
 	TLS bool
 	// MTLS requires a client certificate, in addition to a credential, from workers, users, programs and clients
 	// of the embedded bus. The control plane issues the certificates itself. MTLS implies TLS, even on loopback.
@@ -197,7 +198,7 @@ type Control struct {
 	server    *api.Server
 	overtaken chan entropy.Position // signals that another control plane has taken over; see superseded
 
-	secure    bool        // TLS is served
+	secure    bool        // TLS is required
 	serverTLS *tls.Config // TLS configuration for the embedded bus; nil without TLS
 	auth      *identity.Authenticator
 	tokens    *enroll.Tokens
@@ -263,7 +264,11 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 	c.openDiscovery()
 	c.warnInsecure(cfg.Logger)
 	c.checkListen(ctx)
-	return c, os.WriteFile(filepath.Join(cfg.DataDir, URLFile), []byte(c.URL()+"\n"), 0o644)
+	published := c.URL()
+	if api.Loopback(c.listener.Addr()) { // the file outlasts this process, so its readers must verify whoever has the port
+		published = strings.Replace(published, "http://", "https://", 1)
+	}
+	return c, os.WriteFile(filepath.Join(cfg.DataDir, URLFile), []byte(published+"\n"), 0o644)
 }
 
 // servesTLS reports whether the API uses TLS. It returns an error if the settings are unsafe.

@@ -98,7 +98,7 @@ func (c WorkerConfig) withServeDefaults(listens func(address string) bool) (Work
 			return c, nil
 		}
 	}
-	if unnamed && !c.NoDiscovery && c.Server == "http://"+DefaultListen && !listens(DefaultListen) {
+	if unnamed && !c.NoDiscovery && c.Server == "https://"+DefaultListen && !listens(DefaultListen) {
 		c.Server = "" // the address was only a guess, so search as "entropy worker" does
 	}
 	return c, nil

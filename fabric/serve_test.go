@@ -21,7 +21,7 @@ func withoutLogin(t *testing.T) {
 
 func TestServeSearchesOnAHostWithoutControlPlane(t *testing.T) {
 	withoutLogin(t)
-	const local = "http://" + DefaultListen
+	const local = "https://" + DefaultListen
 	for name, c := range map[string]struct {
 		cfg       WorkerConfig
 		listening bool

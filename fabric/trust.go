@@ -16,8 +16,8 @@ import (
 	"github.com/entropy-fabric/entropy/fabric/internal/orders"
 )
 
-// openIdentity loads the CA, the cluster key and the tokens, creating them at the first start. If the API is served
-// over TLS, it then wraps the listener.
+// openIdentity loads the CA, the cluster key and the tokens, creating them at the first start. Unless the API is
+// served to other hosts without TLS, it then wraps the listener.
 func (c *Control) openIdentity(ctx context.Context) error {
 	dir, clusterID := c.cfg.DataDir, c.journal.ClusterID()
 	err := c.openKeys(ctx, filepath.Join(dir, identity.ClusterKeyFile))
@@ -53,14 +53,15 @@ func (c *Control) openIdentity(ctx context.Context) error {
 			return err
 		}
 	}
-	if c.secure {
-		host, _, _ := net.SplitHostPort(c.cfg.Listen) // CheckListen has split it already
-		c.serverTLS = identity.NewServerCertificate(c.authority, func() []string { return identity.Hosts(host) }, nil).Config()
-		served := c.serverTLS
-		if c.cfg.MTLS {
-			served, c.serverTLS = c.authority.AskClients(served, false), c.authority.AskClients(served, true)
-		}
-		c.listener = tls.NewListener(c.listener, served)
+	host, _, _ := net.SplitHostPort(c.cfg.Listen) // CheckListen has split it already
+	served := identity.NewServerCertificate(c.authority, func() []string { return identity.Hosts(host) }, nil).Config()
+	switch {
+	case c.cfg.MTLS:
+		c.listener, c.serverTLS = tls.NewListener(c.listener, c.authority.AskClients(served, false)), c.authority.AskClients(served, true)
+	case c.secure:
+		c.listener, c.serverTLS = tls.NewListener(c.listener, served), served
+	case api.Loopback(c.listener.Addr()):
+		c.listener = optionalTLS{c.listener, served}
 	}
 	return nil
 }
@@ -99,7 +100,7 @@ func (c *Control) ClusterID() string { return c.journal.ClusterID() }
 // Keyring returns the secrets that all members of the cluster share.
 func (c *Control) Keyring() identity.Keyring { return c.keys.Current() }
 
-// Secure reports whether the API is served over TLS.
+// Secure reports whether the API requires TLS.
 func (c *Control) Secure() bool { return c.secure }
 
 // warnInsecure logs a warning if plain HTTP is served to other hosts.

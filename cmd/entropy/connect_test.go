@@ -38,7 +38,7 @@ func TestWhereTheServerAndTheTokenComeFrom(t *testing.T) {
 	}
 	delete(b.env, "ENTROPY_TOKEN")
 	write(t, filepath.Join(state, "admin.token"), "of the file\n")
-	expect("http://127.0.0.1:7600", "of the file")
+	expect("https://127.0.0.1:7600", "of the file")
 	write(t, filepath.Join(state, "control.url"), "http://127.0.0.1:4711\n")
 	expect("http://127.0.0.1:4711", "of the file")
 	b.env["ENTROPY_TOKEN_FILE"] = write(t, filepath.Join(t.TempDir(), "t"), named)

@@ -27,7 +27,7 @@ import (
 
 // Files of a control plane's data directory.
 const (
-	URLFile        = "control.url" // holds the URL at which the control plane listens
+	URLFile        = "control.url" // holds the control plane's URL; on loopback, the one with TLS
 	AdminTokenFile = "admin.token"
 	AutostartDir   = "autostart" // holds the address and log of a cluster that --here has started
 )
@@ -111,7 +111,7 @@ func (f *Finder) local() (string, error) {
 	if err != nil {
 		return "", entropy.AsError(err).WithHint("name the control plane with --server and --token-file")
 	}
-	return fileOr(filepath.Join(dir, URLFile), cmp.Or(PrimaryOf(dir), "http://"+DefaultListen))
+	return fileOr(filepath.Join(dir, URLFile), cmp.Or(PrimaryOf(dir), "https://"+DefaultListen))
 }
 
 // Token returns the token to send to server. The local control plane's admin token is sent only to servers on this

@@ -92,7 +92,8 @@ func (c *Client) diagnose(err error) (what, hint string) {
 	case errors.Is(err, context.Canceled):
 		return "the request to " + server + " was canceled", "try again if you still need it"
 	case isRecord || strings.Contains(text, "gave HTTP response to HTTPS client"):
-		return server + " does not use TLS", "use http:// in ENTROPY_SERVER or --server, or check the port and the control plane's --listen"
+		return server + " does not use TLS; no secret was sent",
+			"check that the control plane is running, and that no other program has its port; if it runs with --insecure, use http:// in ENTROPY_SERVER"
 	case isWrongServer(err):
 		return server + " is not the control plane that the token or this worker belongs to; no secret was sent: " + rootCause(err),
 			"check the address; if the control plane was reinstalled, use a new token from it (on a worker, first run `entropy worker reset-identity`)"

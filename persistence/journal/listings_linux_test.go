@@ -168,7 +168,7 @@ func measureListings(b *testing.B, binary, dir string, times *strings.Replacer, 
 	for _, route := range routes {
 		for range 7 {
 			before := cpuMillis(pid)
-			body := fetchListing(b, strings.TrimSpace(string(server))+"/v1/"+times.Replace(route), string(token))
+			body := fetchListing(b, strings.Replace(strings.TrimSpace(string(server)), "https:", "http:", 1)+"/v1/"+times.Replace(route), string(token))
 			if ms := cpuMillis(pid) - before; costs[route].ms == 0 || ms < costs[route].ms {
 				costs[route] = listingCost{ms, len(body), bytes.Count(body, []byte(`"states":`))}
 			}

@@ -13,7 +13,7 @@ from . import private
 from .errors import InvalidRequest, NotAllowed
 from .trust import Ticket, Trust, read_token
 
-DEFAULT_SERVER = "http://127.0.0.1:7600"
+DEFAULT_SERVER = "https://127.0.0.1:7600"
 
 File = Union[str, "os.PathLike[str]"]
 

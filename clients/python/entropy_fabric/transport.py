@@ -305,7 +305,8 @@ class Transport:
                             "set ENTROPY_CA_FILE to the control plane's ca.pem, or check this host's clock")
         what, hint = "cannot reach the control plane at %s: %s" % (self.server, why), "start it with `entropy up`, or set ENTROPY_SERVER"
         if isinstance(e, ssl.SSLError):
-            what, hint = "the TLS handshake with %s failed: %s" % (self.server, why), "use http:// in ENTROPY_SERVER, or check the port"
+            what = "the TLS handshake with %s failed: %s" % (self.server, why)
+            hint = "check that the control plane is running, and that no other program has its port; if it runs with --insecure, use http:// in ENTROPY_SERVER"
         elif isinstance(e, http.client.HTTPException) and not isinstance(e, http.client.RemoteDisconnected):
             what, hint = "%s does not speak HTTP" % self.server, "check the port: the control plane listens on 7600 by default"
         elif sent:

@@ -22,7 +22,7 @@ const uiLong = `Open the web console in a browser, logged in as the current user
 The printed URL contains a code that logs in one browser, once, within ten minutes. The
 browser then stays logged in.
 
-Browsers do not trust the control plane's CA. If the control plane uses TLS, the command
+Browsers do not trust the control plane's CA. If the control plane requires TLS, the command
 therefore serves the console through a local proxy until you press Ctrl-C. With --no-open
 it prints the control plane's own URL and exits, and the browser asks whether you trust
 the certificate.`
@@ -46,7 +46,14 @@ func uiCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		session, err := client.Session(ctx)
+		if err != nil {
+			return err
+		}
 		address, wait := strings.TrimSuffix(client.Server(), "/"), func() error { return nil }
+		if session.Address == strings.Replace(address, "https://", "http://", 1) { // TLS is optional on loopback
+			address = session.Address
+		}
 		if strings.HasPrefix(address, "https:") && !noOpen {
 			if address, wait, err = startProxy(ctx, client); err != nil {
 				return err

@@ -110,7 +110,8 @@ func openLocked(file string) (*os.File, error) {
 
 // refuses reports whether nothing listens at a control plane's URL.
 func refuses(ctx context.Context, url string) bool {
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", strings.TrimPrefix(url, "http://"))
+	_, address, _ := strings.Cut(url, "://")
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err == nil {
 		conn.Close()
 	}

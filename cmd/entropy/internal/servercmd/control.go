@@ -53,7 +53,7 @@ func (f *controlFlags) register(s *pflag.FlagSet, dataDir string) {
 	cli.HideDefault(s, "data")
 	s.StringVar(&f.listen, "listen", fabric.DefaultListen, "`HOST:PORT` to serve the API on; port 0 picks a free port")
 	s.BoolVar(&f.insecure, "insecure", false, "serve other hosts over plain HTTP instead of TLS; tokens and output are sent unencrypted")
-	s.BoolVar(&f.tls, "tls", false, "use TLS on loopback too (other addresses use it by default)")
+	s.BoolVar(&f.tls, "tls", false, "require TLS on loopback too (other addresses require it by default)")
 	s.BoolVar(&f.mtls, "mtls", false, "require a client certificate as well as a token, also on the embedded NATS server; "+
 		"workers and clients obtain theirs automatically (docs/security/tls-and-tokens.md)")
 	s.StringVar(&f.signedWorkers,

@@ -3,8 +3,10 @@
 package servercmd
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -113,7 +115,9 @@ func greet(a *cli.App, c *fabric.Control, wc fabric.WorkerConfig, w *fabric.Work
 	}
 	b.WriteString("\nNext, in another terminal:\n")
 	if c.DataDir() != a.DataDir() {
-		fmt.Fprintf(&b, "  export ENTROPY_SERVER=%s ENTROPY_TOKEN_FILE=%s\n", c.URL(), cli.ShellWords([]string{filepath.Join(c.DataDir(), fabric.AdminTokenFile)}))
+		server, _ := os.ReadFile(filepath.Join(c.DataDir(), fabric.URLFile)) // the control plane has just written it
+		fmt.Fprintf(&b, "  export ENTROPY_SERVER=%s ENTROPY_TOKEN_FILE=%s\n",
+			bytes.TrimSpace(server), cli.ShellWords([]string{filepath.Join(c.DataDir(), fabric.AdminTokenFile)}))
 	}
 	b.WriteString("  entropy run -- echo hello\n  entropy jobs\n\n")
 	if link, err := c.LoginURL(); err == nil {
