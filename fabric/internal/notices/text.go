@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/jobnotes"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
+	"github.com/entropy-fabric/entropy/internal/format/redact"
 )
 
 // A notification quotes the end of a job's stdout and stderr. It reads the last tailBytes bytes of each, and keeps at
@@ -189,10 +190,8 @@ func (n *Notifier) memberWarnings(ctx context.Context, array entropy.JobID) []st
 	return nil
 }
 
-var secretName = lazyregexp.New(`(?i)secret|token|passw|credential|key`)
-
-// secretsOf returns the strings to redact, longest first: each line of the job's secrets, and of the values of
-// variables whose names suggest a secret. complete is false if some secret cannot be redacted.
+// secretsOf returns the strings to redact, longest first: each line of the job's secrets, and of the
+// credentials in its variables. complete is false if some secret cannot be redacted.
 func (n *Notifier) secretsOf(j *entropy.Job) (hidden []string, complete bool) {
 	values, complete := n.conf.Secrets(j)
 	for _, v := range values {
@@ -200,9 +199,7 @@ func (n *Notifier) secretsOf(j *entropy.Job) (hidden []string, complete bool) {
 	}
 	for _, spec := range j.Specs() {
 		for name, v := range spec.Env {
-			if secretName().MatchString(name) && !slices.Contains(values, v) {
-				values = append(values, v)
-			}
+			values = append(values, redact.Credentials(name, v)...)
 		}
 	}
 	for _, v := range values {

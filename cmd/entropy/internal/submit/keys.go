@@ -8,22 +8,12 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/redact"
 )
-
-var (
-	keyVariable     = lazyregexp.New(`(?i)(KEY|TOKEN|SECRET|PASSWORD|PASSWD|PASSPHRASE|CREDENTIALS?|(^|_)(PAT|PASS))(_?[0-9]+)?$`)
-	urlWithPassword = lazyregexp.New(`://[^/:@\s]*:[^/@\s]+@`)
-)
-
-// looksLikeKey reports whether a variable probably holds a credential, and not the path of one or a short setting.
-func looksLikeKey(name, value string) bool {
-	return keyVariable().MatchString(name) && len(value) >= 6 && !filepath.IsAbs(value) || urlWithPassword().MatchString(value)
-}
 
 // noteKeys names the exported variables that look like credentials. It names each only once to a user.
 func noteKeys(a *cli.App, env map[string]string) {
-	names := slices.DeleteFunc(slices.Sorted(maps.Keys(env)), func(name string) bool { return !looksLikeKey(name, env[name]) })
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(env)), func(name string) bool { return redact.Credentials(name, env[name]) == nil })
 	if len(names) == 0 {
 		return
 	}
