@@ -1,10 +1,10 @@
-# A control plane and a worker, with NATS, ClickHouse, Prometheus and Grafana beside them:
+# A control plane and a worker, with ClickHouse, Prometheus and Grafana beside them:
 #   podman compose -f deploy/container/compose.yaml up --build       or docker compose
 #   podman compose -f deploy/container/compose.yaml exec control entropy run -- echo hello
 # More workers: --scale worker=3. The console is at https://127.0.0.1:7600, whose authority no
 # browser knows; exec control cat /var/lib/entropy/admin.token prints the token that it asks for.
 # Grafana is at http://127.0.0.1:3000 (admin, admin).
-# NATS and ClickHouse want no strong secrets here: only the containers reach them.
+# Jobs run on the network "jobs", where they reach only the control plane. Keep servers with weak passwords off it.
 x-entropy: &entropy
   image: entropy
   init: true
@@ -14,11 +14,12 @@ services:
   control:
     <<: *entropy
     build: {context: ../.., dockerfile: deploy/container/Containerfile}
-    command: [control, --data, /var/lib/entropy, --listen, "0.0.0.0:7600", --nats, "nats://nats:4222",
+    command: [control, --data, /var/lib/entropy, --listen, "0.0.0.0:7600",
       --clickhouse, "clickhouse://entropy@clickhouse:9000", --clickhouse-password-file, /run/clickhouse-password]
     ports: ["127.0.0.1:7600:7600"]
     volumes: ["control:/var/lib/entropy", "./clickhouse-password:/run/clickhouse-password:ro"]
-    depends_on: [nats, clickhouse]
+    networks: [default, jobs, ledger]
+    depends_on: [clickhouse]
     healthcheck: {test: [CMD, entropy, status], interval: 5s, start_period: 60s}
 
   # Hands the others what they need of the control plane's directory, and no more: jobs run
@@ -39,18 +40,14 @@ services:
     <<: *entropy
     command: [worker, --data, /var/lib/entropy, --server, "https://control:7600", --token-file, /keys/token]
     volumes: ["worker-keys:/keys:ro"]
+    networks: [jobs]
     depends_on: {keys: {condition: service_completed_successfully}}
-
-  nats:
-    image: docker.io/library/nats:2.12
-    command: [--jetstream, --store_dir, /data]
-    volumes: ["nats:/data"]
-    restart: unless-stopped
 
   clickhouse:
     image: docker.io/clickhouse/clickhouse-server:25.8
     environment: {CLICKHOUSE_USER: entropy, CLICKHOUSE_PASSWORD_FILE: /run/clickhouse-password, CLICKHOUSE_DEFAULT_ACCESS_MANAGEMENT: "1"}
     volumes: ["clickhouse:/var/lib/clickhouse", "./clickhouse-password:/run/clickhouse-password:ro"]
+    networks: [ledger]
     ulimits: {nofile: 262144}
     restart: unless-stopped
 
@@ -74,4 +71,5 @@ services:
       - grafana:/var/lib/grafana
     restart: unless-stopped
 
-volumes: {control: , worker-keys: , prometheus-keys: , nats: , clickhouse: , prometheus: , grafana: }
+networks: {default: , jobs: , ledger: {internal: true}}
+volumes: {control: , worker-keys: , prometheus-keys: , clickhouse: , prometheus: , grafana: }
