@@ -24,7 +24,7 @@ func (m *model) startBackups(contexts ...context.Context) (wait func()) {
 	jobs, names := maps.Clone(m.jobs), make([]string, len(contexts))
 	for i, ctx := range contexts {
 		running.Go(func() {
-			r, err := fabric.Backup(ctx, fabric.BackupRequest{Dir: m.dir, Place: m.place, Keep: 2})
+			r, err := fabric.Backup(ctx, fabric.BackupRequest{Dir: m.dir, Place: m.place, KeyFile: m.keyFile, Keep: 2})
 			if m.t.Log("backup", r.Name, err); err == nil {
 				names[i] = r.Name
 			}
@@ -105,9 +105,9 @@ func (m *model) checkBackups() {
 		return
 	}
 	ctx := m.t.Context()
-	scrub, err := backup.Scrub(ctx, backup.ScrubConfig{Place: m.place})
+	scrub, err := backup.Scrub(ctx, backup.ScrubConfig{Place: m.place, KeyFile: m.keyFile})
 	m.must(err)
-	listed, err := backup.Location{Place: m.place}.List(ctx)
+	listed, err := backup.Location{Place: m.place, KeyFile: m.keyFile}.List(ctx)
 	m.must(err)
 	listed = slices.DeleteFunc(listed, func(i backup.Info) bool { return m.backups[i.Name] == nil })
 	if len(listed) == 0 {
@@ -122,7 +122,7 @@ func (m *model) checkBackups() {
 			continue
 		}
 		dir := m.t.TempDir()
-		_, err := fabric.Restore(ctx, fabric.RestoreConfig{Place: m.place, Name: info.Name, Dir: dir})
+		_, err := fabric.Restore(ctx, fabric.RestoreConfig{Place: m.place, KeyFile: m.keyFile, Name: info.Name, Dir: dir})
 		m.must(err)
 		func() {
 			c := m.open(dir)

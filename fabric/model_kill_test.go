@@ -18,11 +18,12 @@ import (
 // victim describes a backup or a prune to run in a child process. The process kills itself partway, so that no cleanup
 // runs.
 type victim struct {
-	Dir   string
-	Place string        // the backup's location; "" for a prune
-	Age   time.Duration // the simulated age of the jobs in a prune
-	After int64         // die after this many progress reports of the backup, or this many checks of the prune's context
-	Delay time.Duration // extra time before a backup is killed, so that it reaches its later stages
+	Dir     string
+	Place   string // the backup's location; "" for a prune
+	KeyFile string
+	Age     time.Duration // the simulated age of the jobs in a prune
+	After   int64         // die after this many progress reports of the backup, or this many checks of the prune's context
+	Delay   time.Duration // extra time before a backup is killed, so that it reaches its later stages
 }
 
 func playVictim() {
@@ -42,7 +43,7 @@ func playVictim() {
 
 func (v *victim) run(ctx context.Context, die func()) error {
 	if v.Place != "" {
-		_, err := fabric.Backup(ctx, fabric.BackupRequest{Dir: v.Dir, Place: v.Place, Keep: 2, Progress: func(int64) {
+		_, err := fabric.Backup(ctx, fabric.BackupRequest{Dir: v.Dir, Place: v.Place, KeyFile: v.KeyFile, Keep: 2, Progress: func(int64) {
 			if v.After--; v.After == 0 && v.Delay == 0 {
 				die()
 			} else if v.After == 0 {
@@ -87,14 +88,15 @@ func (m *model) killPrune(age time.Duration) {
 // killBackup kills a backup in progress, which leaves a lock and partial files behind. If the backup got far enough to
 // appear in backup.List, it must restore like any other. In either case the next backup must succeed.
 func (m *model) killBackup() {
-	v := victim{Dir: m.dir, Place: m.place, After: 1 + m.rand.Int64N(4), Delay: oneOf(m, 0, time.Duration(m.rand.IntN(200))*time.Millisecond)}
+	v := victim{Dir: m.dir, Place: m.place, KeyFile: m.keyFile, After: 1 + m.rand.Int64N(4),
+		Delay: oneOf(m, 0, time.Duration(m.rand.IntN(200))*time.Millisecond)}
 
 	earlier := strings.Join(m.stored("list"), " ")
 	m.kill(v)
 	if v.Delay == 0 && v.After <= 2 && len(m.stored("lock")) == 0 { // a backup reports progress at least twice: for the ledger and the journal
 		m.t.Fatal("the killed backup left no lock")
 	}
-	listed, err := backup.Location{Place: m.place}.List(m.t.Context())
+	listed, err := backup.Location{Place: m.place, KeyFile: m.keyFile}.List(m.t.Context())
 	m.must(err)
 	for _, info := range listed {
 		if !strings.Contains(earlier, info.Name) {

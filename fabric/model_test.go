@@ -25,6 +25,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/seaweedtest"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
+	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
 var (
@@ -57,7 +58,9 @@ func TestModelOnSeaweedFS(t *testing.T) {
 	s3.Start()
 	s3.MakeBucket()
 	m := newModel(t, *modelSeed, filepath.Join(t.TempDir(), "data"), "s3://"+seaweedtest.Bucket+"/entropy")
-	m.s3 = s3
+	m.s3, m.keyFile = s3, filepath.Join(t.TempDir(), "key")
+	_, err := backup.CreateKey(m.keyFile)
+	m.must(err)
 	for _, step := range []func(){m.submit, m.backUp, m.submit, m.killBackup, m.flipByte} { // run each step at least once
 		step()
 	}
@@ -190,6 +193,7 @@ type model struct {
 	pins  map[entropy.JobID]bool
 
 	place   string
+	keyFile string
 	s3      *seaweedtest.Server     // nil if the backups are in a directory
 	backups map[string]*modelBackup // those that reported success, by name
 }

@@ -7,8 +7,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"filippo.io/age"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
@@ -43,6 +46,23 @@ func startS3(t *testing.T) string {
 	return "s3://lab/backups/of/ours"
 }
 
+var bucketKey = sync.OnceValues(age.GenerateX25519Identity) //nolint:staticcheck // as in CreateKey
+
+// keyFor returns the key file that a bucket needs, or "" for a directory.
+func keyFor(t *testing.T, place string) string {
+	t.Helper()
+	if !strings.HasPrefix(place, "s3://") {
+		return ""
+	}
+	identity, err := bucketKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	write(t, dir, "key", identity.String())
+	return filepath.Join(dir, "key")
+}
+
 // dataDir creates a data directory like that of a control plane.
 func dataDir(t *testing.T) string {
 	t.Helper()
@@ -73,7 +93,7 @@ func write(t *testing.T, dir, name, text string) {
 
 func take(t *testing.T, dir, place string, keep int) Result {
 	t.Helper()
-	r, err := Take(t.Context(), Config{Dir: dir, Place: place, Keep: keep, Without: []string{"nats"}})
+	r, err := Take(t.Context(), Config{Dir: dir, Place: place, KeyFile: keyFor(t, place), Keep: keep, Without: []string{"nats"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +123,7 @@ func backUpAndRestore(t *testing.T, place string) {
 	}
 	for name, log := range map[string]string{first.Name: "hello\n", "": "hello\nworld\n"} {
 		restored := filepath.Join(t.TempDir(), "new")
-		info, err := Restore(t.Context(), RestoreConfig{Place: place, Name: name, Dir: restored})
+		info, err := Restore(t.Context(), RestoreConfig{Place: place, KeyFile: keyFor(t, place), Name: name, Dir: restored})
 		if err != nil || info.ClusterID != first.ClusterID {
 			t.Fatalf("%s: %+v, %v", place, info, err)
 		}
@@ -123,12 +143,13 @@ func backUpAndRestore(t *testing.T, place string) {
 	if third := take(t, dir, place, 2); third.Removed != 1 {
 		t.Errorf("%s: %d backups were removed, want 1", place, third.Removed)
 	}
-	all, err := (Location{Place: place}).List(t.Context())
+	all, err := (Location{Place: place, KeyFile: keyFor(t, place)}).List(t.Context())
 	if err != nil || len(all) != 2 || all[0].Name != second.Name {
 		t.Errorf("%s: there are %+v, %v", place, all, err)
 	}
 	for _, b := range all {
-		if _, err := Restore(t.Context(), RestoreConfig{Place: place, Name: b.Name, Dir: filepath.Join(t.TempDir(), "new")}); err != nil {
+		conf := RestoreConfig{Place: place, KeyFile: keyFor(t, place), Name: b.Name, Dir: filepath.Join(t.TempDir(), "new")}
+		if _, err := Restore(t.Context(), conf); err != nil {
 			t.Errorf("%s: after older ones were removed: %v", place, err)
 		}
 	}

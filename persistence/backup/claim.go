@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -38,6 +39,10 @@ func (s *storage) admit(ctx context.Context, cluster string, conf *Config) (form
 			return f, err
 		}
 		return f, entropy.Errorf(entropy.CodeUnavailable, "the earlier backups in %s are gone: its disk may not be mounted", s.place).WithHint(hint, args)
+	case isNew && s.key == nil && strings.HasPrefix(s.place, "s3://"):
+		return f, cmp.Or[error](s.mustBeEmpty(ctx),
+			entropy.Errorf(entropy.CodeInvalid, "%s needs a key, because a backup holds all the cluster's tokens and keys", s.place).
+				WithHint("create one with: entropy backup keygen FILE; then add --backup-key-file FILE"))
 	case isNew:
 		return f, s.mustBeEmpty(ctx)
 	case err != nil:

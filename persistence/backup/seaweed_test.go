@@ -16,10 +16,11 @@ import (
 func TestSeaweedFS(t *testing.T) {
 	testenv.Release(t, "services")
 	s, dir, l := seaweedtest.New(t, "../.."), dataDir(t), Location{Place: "s3://lab/entropy"}
+	l.KeyFile = keyFor(t, l.Place)
 	fails := func(what string, conf Config) {
 		t.Helper()
 		write(t, dir, "store/log/1/new.stdout", what+rand.Text())
-		conf.Dir, conf.Place, conf.Keep = dir, l.Place, 1
+		conf.Dir, conf.Place, conf.KeyFile, conf.Keep = dir, l.Place, l.KeyFile, 1
 		r, err := Take(t.Context(), conf)
 		if t.Logf("%s: %v", what, err); err == nil || r.Verified || r.Removed > 0 {
 			t.Fatalf("%s: %+v, %v", what, r, err)

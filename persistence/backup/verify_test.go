@@ -47,7 +47,7 @@ func wantScrub(t *testing.T, l Location, dir string, backups, repaired, damaged 
 func wantRestored(t *testing.T, place, rel, want string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "new")
-	if _, err := Restore(t.Context(), RestoreConfig{Place: place, Dir: dir}); err != nil {
+	if _, err := Restore(t.Context(), RestoreConfig{Place: place, KeyFile: keyFor(t, place), Dir: dir}); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile(filepath.Join(dir, rel)); err != nil || string(got) != want {

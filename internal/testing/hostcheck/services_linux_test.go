@@ -70,7 +70,7 @@ func TestServiceFaults(t *testing.T) {
 					fault.set(s3, true)
 				}
 				l.control(fmt.Sprintf("--no-bus=false --nats nats://lab:secret@%s --clickhouse http://%s --backup-to s3://lab/backups --backup-every 1m",
-					nats.gate.address, ledger.gate.address))
+					nats.gate.address, ledger.gate.address) + " --backup-key-file backup.key")
 				l.worker()
 				l.Sh("entropy submit --wait --array 1-3 -- true")
 				l.awaitCatchUp(3, nats, ledger)
@@ -211,6 +211,7 @@ func (l *lab) s3(bin string) *backend {
 	}
 	pid := start()
 	l.Env = append(l.Env, "AWS_ENDPOINT_URL=http://"+g.address, "AWS_ACCESS_KEY_ID=key", "AWS_SECRET_ACCESS_KEY=secret")
+	l.Sh("entropy backup keygen backup.key")
 	return &backend{named: "backup", gate: g,
 		fill: l.fillable(g, disk, http.StatusInsufficientStorage, "<Error><Code>XMinioStorageFull</Code><Message>Storage backend has reached its minimum free drive threshold.</Message></Error>",
 			func(r *http.Request) bool { return r.Method == http.MethodPut }),
@@ -225,7 +226,7 @@ func (l *lab) s3(bin string) *backend {
 			})
 		},
 		caughtUp: func(s *entropy.Status, _ int) bool {
-			return s.Backup.At != nil && l.Command("entropy backup verify s3://lab/backups").Run() == nil
+			return s.Backup.At != nil && l.Command("entropy backup verify s3://lab/backups --backup-key-file backup.key").Run() == nil
 		},
 	}
 }

@@ -28,7 +28,8 @@ The exit code is 1 if it fails, or if files in the data directory are damaged or
 backup keeps the previous copy of such a file, and --repair puts that copy back.
 
 Anyone who can read an unencrypted backup can impersonate any user. To encrypt backups,
-create a key with entropy backup keygen and pass it in --backup-key-file.
+create a key with entropy backup keygen and pass it in --backup-key-file. A new location
+in S3 requires a key.
 
 LOCATION is a directory on another disk, or s3://BUCKET/PREFIX. For S3, set the environment
 variables AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
@@ -46,7 +47,7 @@ func backupCommand(a *cli.App) *cobra.Command {
 		Short: "Back up a control plane's data directory",
 		Long:  backupLong,
 		Example: `  entropy backup --to /mnt/nas/entropy
-  entropy backup --data /var/lib/entropy --to s3://lab-backups/entropy --keep 30`,
+  entropy backup --data /var/lib/entropy --to s3://lab-backups/entropy --backup-key-file backup.key`,
 		Args: cli.Argument(0, 0, ""),
 	}
 	cli.DataVar(c.Flags(), &data, a.DataDir(), "the control plane's data `DIR` (default: that of this host's service, or of entropy control)")
