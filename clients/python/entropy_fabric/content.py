@@ -9,6 +9,7 @@ import io
 import json
 import logging
 import os
+import stat
 import sys
 import tempfile
 import time
@@ -113,6 +114,16 @@ def _cache_directory() -> str:
     else:
         base = os.environ.get("LocalAppData" if os.name == "nt" else "XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
     return os.path.join(base, "entropy", "hashes")
+
+
+def _stat(local: str) -> os.stat_result:
+    """Is like os.stat, but opens a regular file first. NFS refreshes a file's attributes only
+    then, so it could otherwise miss an edit from another host."""
+    info = os.stat(local)
+    if not stat.S_ISREG(info.st_mode):
+        return info
+    with open(local, "rb", buffering=0):
+        return os.stat(local)  # on Windows, fstat gives other values
 
 
 def _stamp(info: os.stat_result) -> str:

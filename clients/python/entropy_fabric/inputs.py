@@ -6,7 +6,7 @@ import os
 import stat
 from typing import Any, Dict, Iterable, List, NamedTuple, Optional
 
-from .content import Blob, Hashes
+from .content import Blob, Hashes, _stat
 from .errors import InvalidRequest
 from .trees import LARGE_FILE, Links, Tree
 
@@ -44,7 +44,7 @@ class Shipment:
         """Adds an input under its own name. A directory comes with all that is below it."""
         local = os.path.abspath(os.fspath(path))
         try:
-            info = os.stat(local)
+            info = _stat(local)
         except OSError as e:
             raise InvalidRequest("the input %s cannot be read: %s" % (path, e.strerror or e), "specify a readable local file or directory", "invalid") from None
         if stat.S_ISDIR(info.st_mode):

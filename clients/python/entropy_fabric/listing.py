@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import NamedTuple, Union
 
 from . import ignore
+from .content import _stat
 from .errors import InvalidRequest
 
 log = logging.getLogger("entropy_fabric")
@@ -208,7 +209,7 @@ class Listing:
             self._exposing = self._exposing or rule.text
 
     def _add_file(self, local: str, name: str) -> None:
-        info = os.stat(local)
+        info = _stat(local)
         if stat.S_ISREG(info.st_mode):
             self.entries.append(Entry("f", name, local, info, info.st_mode & 0o777))
         elif self.project:

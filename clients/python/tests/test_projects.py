@@ -6,6 +6,7 @@ import pathlib
 import subprocess
 import tempfile
 import unittest
+from typing import Any
 from unittest import mock
 
 from fabric import PATIENCE, PROGRAM, Fabric
@@ -172,6 +173,20 @@ class TestProjects(unittest.TestCase):
         with self.assertLogs("entropy_fabric", "WARNING") as logs:
             client.submit(["true"], project=self.project).wait(PATIENCE)
         self.assertRegex(logs.output[0], r"the line !/data/\*\* .* such as data/.env, data/set/.git;")
+
+    def test_an_edit_that_only_open_reveals_is_shipped(self) -> None:
+        self.write({"job.sh": "echo old"})
+        local, real_stat, real_open = str(self.project / "job.sh"), os.stat, open
+        cached = {local: os.stat(local)}  # as on NFS
+
+        def opening(file: str, *args: Any, **keywords: Any) -> Any:
+            cached.pop(file, None)
+            return real_open(file, *args, **keywords)
+
+        self.write({"job.sh": "echo corrected"})
+        with mock.patch("os.stat", lambda path, **kw: cached.get(path) or real_stat(path, **kw)), mock.patch("builtins.open", opening):
+            (entry,) = trees.Tree(self.project, True).entries
+        self.assertEqual(entry.info and entry.info.st_size, len("echo corrected"))
 
     def test_a_growing_file_is_shipped_at_the_size_that_it_had(self) -> None:
         seal = trees.Tree.seal

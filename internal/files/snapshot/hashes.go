@@ -22,6 +22,21 @@ type stamp struct {
 	modified, changed int64 // nanoseconds
 }
 
+// Stat is like [os.Stat], but opens a regular file first. NFS refreshes a file's attributes only then, so it could
+// otherwise miss an edit from another host.
+func Stat(local string) (fs.FileInfo, error) {
+	info, err := os.Stat(local)
+	if err != nil || !info.Mode().IsRegular() {
+		return info, err
+	}
+	f, err := os.Open(local)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return f.Stat()
+}
+
 func stampOf(local string, info fs.FileInfo) stamp {
 	s := stamp{size: info.Size(), modified: info.ModTime().UnixNano()}
 	identify(&s, local, info)

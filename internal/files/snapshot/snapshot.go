@@ -216,10 +216,14 @@ func (s *Snapshot) GrowthNotes() []string {
 	return []string{"warning: files that are still being written are shipped at the size that they had: " + human.Some(files, 3)}
 }
 
-// HashFile returns the SHA-256 of a standalone regular file.
+// HashFile returns the SHA-256 of a standalone regular file as it is now. info may be out of date.
 func HashFile(ctx context.Context, local string, info os.FileInfo, cacheDir string) (string, error) {
 	if info.Size() < tree.LargeFile {
 		cacheDir = "" // hashing a small file is as fast as reading the cache
+	}
+	info, err := Stat(local)
+	if err != nil {
+		return "", err
 	}
 	hashes := newHashCache(cacheDir, local)
 	hashes.load()

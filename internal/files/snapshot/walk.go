@@ -20,7 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// walker lists a directory. It opens only the files that decide what is ignored, .gitmodules, and possible Git LFS pointers.
+// walker lists a directory. It reads only the files that decide what is ignored, .gitmodules, and possible Git LFS pointers.
 type walker struct {
 	*Snapshot
 	ctx     context.Context
@@ -231,7 +231,7 @@ func (w *walker) addDir(at place) error {
 }
 
 func (w *walker) addFile(local, name string) error {
-	info, err := os.Stat(local)
+	info, err := Stat(local)
 	switch {
 	case err != nil:
 		return err

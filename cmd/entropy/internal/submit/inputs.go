@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -126,7 +125,7 @@ func gatherInput(ctx context.Context, path string) (Files, error) {
 		return nil, err
 	}
 	name := filepath.Base(abs)
-	info, err := os.Stat(abs)
+	info, err := snapshot.Stat(abs)
 	switch {
 	case err != nil:
 		return nil, err
