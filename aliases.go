@@ -157,13 +157,13 @@ const MaxBatch = core.MaxBatch
 
 // ArraySpec turns a submission into an array, with one member job for each index or line. The array has its own job
 // ID, which refers to all members. Member k has the ID "ID.k". Its environment contains ENTROPY_INDEX and, with Lines,
-// ENTROPY_LINE. Its index or line is substituted for Replace in its argv and artifact globs.
+// ENTROPY_LINE. Its index or line is substituted for Replace in its argv, variables and artifact globs.
 //
 //	type ArraySpec struct {
 //		First   int      // the first index, at least 0
 //		Last    int      // the last index, at least First
 //		Lines   []string // instead of First and Last: one member per line, indexed from 0
-//		Replace string   // placeholder for the index or line in argv and artifact globs; "" means "{}"
+//		Replace string   // placeholder for the index or line in argv, variables and artifact globs; "" means "{}"
 //
 //		Params []Param // instead of First and Last: one member per combination of values, indexed from 0
 //		Zip    bool    // Params are the columns of a table: member k gets the k-th value of each

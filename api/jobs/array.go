@@ -16,12 +16,12 @@ import (
 
 // ArraySpec turns a submission into an array, with one member job for each index or line. The array has its own job
 // ID, which refers to all members. Member k has the ID "ID.k". Its environment contains ENTROPY_INDEX and, with Lines,
-// ENTROPY_LINE. Its index or line is substituted for Replace in its argv and artifact globs.
+// ENTROPY_LINE. Its index or line is substituted for Replace in its argv, variables and artifact globs.
 type ArraySpec struct {
 	First   int      `json:"first,omitempty"`   // the first index, at least 0
 	Last    int      `json:"last,omitempty"`    // the last index, at least First
 	Lines   []string `json:"lines,omitempty"`   // instead of First and Last: one member per line, indexed from 0
-	Replace string   `json:"replace,omitempty"` // placeholder for the index or line in argv and artifact globs; "" means "{}"
+	Replace string   `json:"replace,omitempty"` // placeholder for the index or line in argv, variables and artifact globs; "" means "{}"
 
 	Params []Param `json:"params,omitempty"` // instead of First and Last: one member per combination of values, indexed from 0
 	Zip    bool    `json:"zip,omitempty"`    // Params are the columns of a table: member k gets the k-th value of each

@@ -16,7 +16,7 @@ const (
 )
 
 // EnvLiteral is an optional variable of an array's template. It lists, separated by spaces, the variables in which
-// parameters are not substituted, such as those exported from the submitter's shell.
+// nothing is substituted, such as those exported from the submitter's shell.
 const EnvLiteral = "ENTROPY_LITERAL"
 
 // ParamNames returns the names of the parameters of an array member or of its retry. Their values are in Env.
@@ -28,8 +28,8 @@ func (s *JobSpec) ParamNames() []string {
 // or of its retry. For any other job it returns s unchanged. Only Command, Artifacts and Env differ in the result.
 //
 // In all three, {NAME} becomes the value of a parameter, and {NAME.stem} that value without its directory and
-// extension. In Command and Artifacts, {} becomes the index or line, and {.stem} the stem of the line. ${NAME} and
-// other braces stay, and values are not searched for placeholders. Env also gets the member's own variables.
+// extension. {} becomes the index or line, and {.stem} the stem of the line, except in the variables of a batch job.
+// ${NAME} and other braces stay, and values are not searched for placeholders. Env also gets the member's own variables.
 func (s *JobSpec) FillFor(member *JobSpec) JobSpec {
 	spec := *s
 	text, isMember := member.Env[EnvIndex]
@@ -41,6 +41,16 @@ func (s *JobSpec) FillFor(member *JobSpec) JobSpec {
 	for _, name := range names {
 		f.values[name] = member.Env[name]
 	}
+	f.replace, f.text = cmp.Or(member.Env[envReplace], DefaultReplace), text
+	if line, set := member.Env[EnvLine]; set {
+		if f.text = line; f.replace == DefaultReplace {
+			f.values[""] = line
+		}
+	}
+	spec.Command, spec.Artifacts = f.fillAll(s.Command, verbatim), f.fillAll(s.Artifacts, escapePattern)
+	if s.Batch != nil || member.Batch != nil { // Slurm exports variables as they are
+		f.replace = ""
+	}
 	spec.Env = f.fillEnv(s.Env)
 	for _, name := range append(names, EnvIndex, EnvLine, envParams, envReplace) {
 		if value, set := member.Env[name]; set {
@@ -49,13 +59,6 @@ func (s *JobSpec) FillFor(member *JobSpec) JobSpec {
 			delete(spec.Env, name)
 		}
 	}
-	f.replace, f.text = cmp.Or(member.Env[envReplace], DefaultReplace), text
-	if line, set := member.Env[EnvLine]; set {
-		if f.text = line; f.replace == DefaultReplace {
-			f.values[""] = line
-		}
-	}
-	spec.Command, spec.Artifacts = f.fillAll(s.Command, verbatim), f.fillAll(s.Artifacts, escapePattern)
 	return spec
 }
 
@@ -72,12 +75,10 @@ func (f *substitution) fillEnv(template map[string]string) map[string]string {
 		return make(map[string]string, 2)
 	}
 	env := maps.Clone(template)
-	if len(f.values) == 0 {
-		return env
-	}
 	literal := strings.Fields(template[EnvLiteral])
 	for name, value := range template {
-		if strings.Contains(value, "{") && !slices.Contains(literal, name) {
+		found := strings.Contains(value, "{") || f.replace != "" && strings.Contains(value, f.replace)
+		if found && !strings.HasPrefix(name, "ENTROPY_") && !slices.Contains(literal, name) {
 			env[name] = f.fill(value, verbatim)
 		}
 	}

@@ -56,8 +56,12 @@ func TestParamsInVariablesAndArtifacts(t *testing.T) {
 		Env: map[string]string{"OUT": "{a}-{}", "FORMAT": "{a}", jobs.EnvLiteral: "FORMAT"}}
 	s := expandArray(t, template, jobs.ArraySpec{Params: []jobs.Param{param("b", "{a}"), param("a", "*")}})[0].Spec
 	got := append(s.ParamNames(), s.Env["b"], s.Env["OUT"], s.Env["FORMAT"], s.Artifacts[0], template.Env["OUT"])
-	if want := []string{"b", "a", "{a}", "*-{}", "{a}", `\*.{png,txt}`, "{a}-{}"}; !slices.Equal(got, want) {
+	if want := []string{"b", "a", "{a}", "*-0", "{a}", `\*.{png,txt}`, "{a}-{}"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+	batch := jobs.JobSpec{Batch: new(jobs.Batch), Env: map[string]string{"FIND": "-exec rm {} +"}}
+	if got := batch.FillFor(&s).Env["FIND"]; got != batch.Env["FIND"] {
+		t.Errorf("a batch job's variable became %q", got)
 	}
 }
 

@@ -135,7 +135,13 @@ func (c *RetryChanges) Apply(s *JobSpec) {
 	if c == nil {
 		return
 	}
-	s.Resources, s.Env = overlay(s.Resources, c.Resources), overlay(s.Env, c.Env)
+	env := maps.Clone(c.Env)
+	for name, value := range (&JobSpec{Env: c.Env}).FillFor(s).Env { // an array member gets its own values
+		if _, given := env[name]; given && !slices.Contains(s.ParamNames(), name) {
+			env[name] = value
+		}
+	}
+	s.Resources, s.Env = overlay(s.Resources, c.Resources), overlay(s.Env, env)
 	if slices.Contains(slices.Collect(maps.Values(c.Resources)), 0) {
 		maps.DeleteFunc(s.Resources, func(_ string, n Amount) bool { return n == 0 })
 	}

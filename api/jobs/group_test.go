@@ -156,7 +156,7 @@ func TestArrayDocument(t *testing.T) {
 	}
 }
 
-// proves J-10: creating members does not modify the template, and {} is replaced in argv but not in the environment.
+// proves J-10: creating members does not modify the template, and {} is replaced in argv and the environment.
 func TestArrayMembers(t *testing.T) {
 	spec := jobs.JobSpec{Command: []string{"run", "a{}b{}", "c"}, Env: map[string]string{"K": "{}", jobs.EnvIndex: "mine"}, Cwd: "/{}"}
 	before := fmt.Sprint(spec)
@@ -165,7 +165,8 @@ func TestArrayMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := g.Jobs[0].Spec
-	if !slices.Equal(m.Command, []string{"run", "ax {} ybx {} y", "c"}) || m.Env["K"] != "{}" || m.Cwd != "/{}" || m.Env[jobs.EnvIndex] != "0" || m.Env[jobs.EnvLine] != "x {} y" {
+	if !slices.Equal(m.Command, []string{"run", "ax {} ybx {} y", "c"}) || m.Env["K"] != "x {} y" || m.Cwd != "/{}" ||
+		m.Env[jobs.EnvIndex] != "0" || m.Env[jobs.EnvLine] != "x {} y" {
 		t.Errorf("member %+v", m)
 	}
 	if line, ok := g.Jobs[1].Spec.Env[jobs.EnvLine]; !ok || line != "" || g.Jobs[1].ID != "a.1" {

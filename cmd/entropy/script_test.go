@@ -19,10 +19,11 @@ func TestScriptsFromElsewhere(t *testing.T) {
 		check func(s *entropy.Submission) bool
 		says  []string
 	}{
-		"Slurm": {"#!/bin/sh\n#SBATCH --gres=gpu:1 --mem=32G\n#SBATCH --time=12:00:00\n#SBATCH --array=0-19%4\n#SBATCH --mail-type=END\n#SBATCH --frobnicate\n#ENTROPY --run-timeout 2d\necho hi\n",
+		"Slurm": {"#!/bin/sh\n#SBATCH --gres=gpu:1 --mem=32G\n#SBATCH --time=12:00:00\n#SBATCH --array=0-19%4\n#SBATCH --mail-type=END\n#ENTROPY --run-timeout 2d\necho hi\n",
 			func(s *entropy.Submission) bool {
 				return s.Spec.Resources["gpu"] == entropy.Unit && s.Spec.RunTimeout.D() == 48*time.Hour && s.Array.Last == 19 && s.Array.MaxRunning == 4 && strings.Contains(s.Spec.Command[2], "SLURM_ARRAY_TASK_ID")
-			}, []string{"lines as: --mem 32Gi --gpus 1", "--array 0-19%4", "job.sh:5: #SBATCH --mail-type", "job.sh:6: #SBATCH unknown option --frobnicate; it is ignored"}},
+			}, []string{"lines as: --mem 32Gi --gpus 1", "--array 0-19%4", "job.sh:5: #SBATCH --mail-type"}},
+		"another array": {"#!/bin/sh\n#SBATCH --array=0-19\n#ENTROPY --array 0-3\necho hi\n", func(s *entropy.Submission) bool { return s.Array.Last == 3 }, nil},
 		"Slurm on several hosts": {"#!/bin/sh\n#SBATCH --nodes=4 --ntasks=8 --cpus-per-task=2\nmpirun ./sum\n",
 			func(s *entropy.Submission) bool {
 				n := s.Spec.Nodes

@@ -29,7 +29,7 @@ func (r *Request) Admit(ctx context.Context, subs []entropy.Submission) ([]Submi
 		subs = slices.Clone(subs)
 	}
 	for i := range subs {
-		if err := r.inherit(&subs[i]); err != nil {
+		if err := cmp.Or(r.inherit(&subs[i]), checkShellValues(&subs[i])); err != nil {
 			return nil, err
 		}
 	}

@@ -199,23 +199,13 @@ func (t Table) long(short string) string {
 	return ""
 }
 
-// ParseLine reads the words of an #SBATCH line. It skips what it cannot read, and returns a
-// problem for each such word.
-func (t Table) ParseLine(words []string, into Options) (problems []error) {
-	for len(words) > 0 {
-		var err error
-		switch words, err = t.Parse(words, into); {
-		case err != nil:
-			problems = append(problems, err)
-			if len(words) > 0 && !strings.HasPrefix(words[0], "-") { // probably the value of the invalid option
-				words = words[1:]
-			}
-		case len(words) > 0:
-			problems = append(problems, fmt.Errorf("%.80q is not an option", words[0]))
-			words = words[1:]
-		}
+// ParseLine reads the words of an #SBATCH line, which must all be options.
+func (t Table) ParseLine(words []string, into Options) error {
+	rest, err := t.Parse(words, into)
+	if err == nil && len(rest) > 0 {
+		return fmt.Errorf("%.80q is not an option", rest[0])
 	}
-	return problems
+	return err
 }
 
 // FromEnvironment returns the options of sbatch that SBATCH_ environment variables set.

@@ -32,11 +32,10 @@ func TestParse(t *testing.T) {
 	}
 }
 
-func TestAnUnknownOptionLeavesTheRestOfItsLine(t *testing.T) {
+func TestInvalidLinesAreRefused(t *testing.T) {
 	for _, line := range []string{"--what --gres=gpu:1", "--what=3 --gres=gpu:1", "--what 3 --gres gpu:1", "-Y --gres=gpu:1", "stray --gres=gpu:1", "--hold=1 --gres=gpu:1", "--gres=gpu:1 -t"} {
-		o := Options{}
-		if problems := Sbatch().ParseLine(strings.Fields(line), o); len(problems) != 1 || !maps.Equal(o, Options{"gres": "gpu:1"}) {
-			t.Errorf("%s: %v, %v", line, o, problems)
+		if o := (Options{}); Sbatch().ParseLine(strings.Fields(line), o) == nil {
+			t.Errorf("%s: read as %v", line, o)
 		}
 	}
 }

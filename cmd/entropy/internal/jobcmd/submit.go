@@ -45,7 +45,7 @@ const submitExample = `  entropy submit --here --name train --gpus 1 -- python3 
   entropy submit --name nightly --max-attempts 5 --run-timeout 2h -- sh -c 'make && ./bench'
   entropy submit --image docker.io/library/python:3.13 -- python3 -c 'print(1)'
   entropy submit --here --array 0-99 --after prepare -- ./train --fold {}
-  entropy submit --here --array 1-10%2 --time 2h -e SEED=1 -- ./train --fold {}
+  entropy submit --here --array 1-10%2 --time 2h -e SEED={} -- ./train
   entropy submit --here --param lr=0.1,0.01 --param seed=1..5 -- ./train --lr {lr} --seed {seed}
   entropy submit ./train.sh --fold 3
   entropy submit -f pipeline.yaml --wait`

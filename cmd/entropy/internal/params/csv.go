@@ -4,6 +4,7 @@ import (
 	"encoding/csv"
 	"errors"
 	"io"
+	"path"
 	"slices"
 	"strings"
 
@@ -25,8 +26,7 @@ var (
 const (
 	headerHint = "the first row must name every column; remove any title above it, and quote values that contain the separator"
 	rHint      = "in R, save the table with write.csv instead of write.table"
-	// ListHint is the advice for a file whose first row has values.
-	ListHint = "add a first row of names, or read a plain list with --each-line"
+	listHint   = "add a first row of names, or read a plain list with --each-line"
 )
 
 // row is a row of a CSV file that is not blank.
@@ -110,13 +110,16 @@ func columns(header row, rows []row, notef func(format string, args ...any)) (ta
 		p := entropy.Param{Name: strings.Join(strings.Fields(notInName().ReplaceAllString(title, " ")), "_")}
 		if p.Name == "" || p.Name[0] <= '9' {
 			return nil, invalid("line %d: %.40q cannot name a parameter; start it with a letter", header.line, title).
-				WithHint("if the file has no header, " + ListHint + "; in pandas, name the Series or the columns")
-		}
-		if p.Name != title {
-			notef("the column %.80q is the parameter {%s}", title, p.Name)
+				WithHint("if the file has no header, " + listHint + "; in pandas, name the Series or the columns")
 		}
 		for _, r := range rows {
 			p.Values = append(p.Values, r.cells[k])
+		}
+		if slices.ContainsFunc(p.Values, func(v string) bool { return similarFiles(title, v) }) {
+			return nil, invalid("line %d: %.40q looks like a file, not like the name of a column", header.line, title).WithHint(listHint)
+		}
+		if p.Name != title {
+			notef("the column %.80q is the parameter {%s}", title, p.Name)
 		}
 		if i := slices.IndexFunc(p.Values, decimalComma().MatchString); i >= 0 {
 			notef("warning: line %d: the job gets %s=%s with its comma; if that is a number, save the file with decimal points", rows[i].line, p.Name, p.Values[i])
@@ -124,6 +127,11 @@ func columns(header row, rows []row, notef func(format string, args ...any)) (ta
 		table = append(table, p)
 	}
 	return table, nil
+}
+
+// similarFiles reports whether two cells are both paths, or have the same extension.
+func similarFiles(a, b string) bool {
+	return strings.Contains(a, "/") && strings.Contains(b, "/") || len(path.Ext(a)) > 1 && strings.EqualFold(path.Ext(a), path.Ext(b))
 }
 
 // check returns an error unless r has a cell for each name of the header, and no other values except row labels.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"os/user"
@@ -145,7 +146,11 @@ func (b *batchJob) prepare(ctx context.Context, path, name string, args []string
 	if spec.Grace == 0 && spec.Disconnect.Worker != jobs.DisconnectStop { // a job that must end within its lease cannot wait so long
 		spec.Grace = entropy.Duration(slurmGrace)
 	}
-	if b.sub.Array != nil && b.sub.Array.Replace == "" && slices.ContainsFunc(args, func(s string) bool { return strings.Contains(s, jobs.DefaultReplace) }) {
+	hasBraces := func(s string) bool { return strings.Contains(s, jobs.DefaultReplace) }
+	if b.sub.Array != nil && slices.ContainsFunc(slices.Collect(maps.Values(spec.Env)), hasBraces) {
+		return cli.Usagef("sbatch does not replace {} in a variable").WithHint("set it in the script, from $SLURM_ARRAY_TASK_ID")
+	}
+	if b.sub.Array != nil && b.sub.Array.Replace == "" && slices.ContainsFunc(args, hasBraces) {
 		b.sub.Array.Replace = "\x01" // a placeholder that matches nothing, because Slurm does not substitute in arguments
 	}
 	if b.outer, err = submit.OuterJob(ctx, b.a); err != nil {

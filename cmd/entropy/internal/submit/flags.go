@@ -34,7 +34,6 @@ type Flags struct {
 
 	param      []string
 	paramsFile string
-	repeated   string // see membersFlag
 
 	Array, EachLine, replace string
 	maxRunning, maxFailures  int
@@ -101,10 +100,12 @@ func (f *Flags) submission(ctx context.Context, a *cli.App, args []string) (sub 
 	if (spec.ConcurrencyKey != "" || spec.Nodes != nil) && spec.Disconnect.Worker == "" {
 		spec.Disconnect.Worker = jobs.DisconnectStop // otherwise two copies could run during a network partition
 	}
-	if sub.Array, err = f.arraySpec(a, spec); err != nil {
+	if sub.Array, err = f.arraySpec(a); err != nil {
 		return sub, err
 	}
-	warnOfPlaceholders(a, &sub)
+	if err := checkPlaceholders(&sub); err != nil {
+		return sub, err
+	}
 	if sub.Array != nil && f.maxFailures >= 0 {
 		sub.Array.MaxFailures = f.maxFailures
 	} else if f.maxFailures != 0 {

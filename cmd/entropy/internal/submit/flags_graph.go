@@ -16,19 +16,24 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
-// notifyFlag is the value of --notify. It rejects a second target, which would silently replace the first.
-type notifyFlag string
+// onceFlag is a flag that rejects a second value, which would silently replace the first.
+type onceFlag struct {
+	value *string
+	why   string // the error
+}
 
-func (f *notifyFlag) String() string { return string(*f) }
-func (f *notifyFlag) Type() string   { return "string" }
+func (f onceFlag) String() string { return *f.value }
+func (f onceFlag) Type() string   { return "string" }
 
-func (f *notifyFlag) Set(target string) error {
-	if *f != "" && string(*f) != target {
-		return errors.New("a job has only one notification target")
+func (f onceFlag) Set(value string) error {
+	if *f.value != "" && *f.value != value {
+		return errors.New(f.why)
 	}
-	*f = notifyFlag(target)
+	*f.value = value
 	return nil
 }
+
+const oneList = "an array has only one list of members; to run all combinations, write --param a=1..2 --param b=5..7"
 
 // cutCondition splits JOB:CONDITION. The name in KIND/NAME may contain colons itself.
 func cutCondition(s string) (ref, on string) {
@@ -108,15 +113,12 @@ func (f *Flags) resources() (entropy.Resources, error) {
 	return r, nil
 }
 
-func (f *Flags) arraySpec(a *cli.App, job *entropy.JobSpec) (spec *entropy.ArraySpec, err error) {
-	if f.repeated != "" {
-		a.Notef("warning: only the last --%s counts; to run all combinations, write --param a=1..2 --param b=5..7", f.repeated)
-	}
+func (f *Flags) arraySpec(a *cli.App) (spec *entropy.ArraySpec, err error) {
 	switch {
 	case f.maxRunning < 0:
 		return nil, cli.Usagef("--max-running must not be negative")
 	case f.hasParams():
-		spec, err = f.paramArray(a, job)
+		spec, err = f.paramArray(a)
 	case f.Array != "" && f.EachLine != "":
 		return nil, cli.Usagef("--array and --each-line cannot be combined")
 	case f.Array != "":

@@ -10,33 +10,15 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/params"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 var (
 	namedPlaceholder = lazyregexp.New(`(?:^|[^$])\{([\pL_][\pL\pN_]*(?:\.\w*)?)\}`) // {NAME} or {NAME.suffix}, but not the shell's ${NAME}
 	shellVariable    = lazyregexp.New(`\$\{?([\pL\pN_]+)`)
-	shellCommand     = lazyregexp.New(`^(\S*/)?(ba|da|k|z)?sh -\w*c$`)
 	unexpandedList   = lazyregexp.New(`^\d+-\d+$|\*`) // a range as for --array, or a file pattern
 )
-
-// membersFlag is a flag that lists the members of an array. A second one replaces the first, with a warning.
-type membersFlag struct {
-	name     string
-	value    *string
-	repeated *string // gets name if the flag is repeated
-}
-
-func (m membersFlag) String() string { return *m.value }
-func (m membersFlag) Type() string   { return "string" }
-
-func (m membersFlag) Set(value string) error {
-	if *m.value != "" && *m.value != value {
-		*m.repeated = m.name
-	}
-	*m.value = value
-	return nil
-}
 
 // ListsMembers reports whether the flags describe an array.
 func (f *Flags) ListsMembers() bool { return f.Array != "" || f.EachLine != "" || f.hasParams() }
@@ -44,7 +26,7 @@ func (f *Flags) ListsMembers() bool { return f.Array != "" || f.EachLine != "" |
 func (f *Flags) hasParams() bool { return len(f.param) > 0 || f.paramsFile != "" }
 
 // paramArray returns the array of --param and --params.
-func (f *Flags) paramArray(a *cli.App, job *entropy.JobSpec) (*entropy.ArraySpec, error) {
+func (f *Flags) paramArray(a *cli.App) (*entropy.ArraySpec, error) {
 	if f.Array != "" || f.EachLine != "" {
 		return nil, cli.Usagef("--param and --params cannot be combined with --array or --each-line").
 			WithHint("give the indexes as another parameter, as in --param i=0..9, and a limit with --max-running")
@@ -60,15 +42,16 @@ func (f *Flags) paramArray(a *cli.App, job *entropy.JobSpec) (*entropy.ArraySpec
 			return nil, prefixed("--param "+name, err)
 		}
 		if len(values) == 1 && unexpandedList().MatchString(list) {
-			a.Notef(`warning: --param %s is a single value; write a range as 1..5, and files as "$(ls *.txt)"`, cli.Printable(text))
+			return nil, cli.Usagef("--param %.80s is a single value", cli.Printable(text)).
+				WithHint(`write a range as 1..5, and files as "$(ls *.txt)"; write a constant in the command itself`)
 		}
 		grid[i] = entropy.Param{Name: name, Values: values}
 	}
-	return readParams(a, job, f.paramsFile, grid)
+	return readParams(a, f.paramsFile, grid)
 }
 
 // readParams returns the array of a grid and of the rows of a CSV file. The name is "" for no file, or "-" for stdin.
-func readParams(a *cli.App, job *entropy.JobSpec, name string, grid []entropy.Param) (*entropy.ArraySpec, error) {
+func readParams(a *cli.App, name string, grid []entropy.Param) (*entropy.ArraySpec, error) {
 	if name == "" {
 		return params.Array(nil, grid)
 	}
@@ -85,11 +68,6 @@ func readParams(a *cli.App, job *entropy.JobSpec, name string, grid []entropy.Pa
 	if err != nil {
 		return nil, prefixed(name, err)
 	}
-	// A file cannot show whether its first row has names or values. A job that uses one of the names does.
-	text := strings.Join(slices.AppendSeq(slices.Concat(job.Command, job.Artifacts), maps.Values(job.Env)), " ")
-	if !slices.ContainsFunc(table, func(p entropy.Param) bool { return usesParam(text, p.Name) }) {
-		a.Notef("%s: the first row is read as names, such as {%s}, and runs no job; if it has values, %s", cli.Printable(name), table[0].Name, params.ListHint)
-	}
 	return params.Array(table, grid)
 }
 
@@ -99,82 +77,49 @@ func prefixed(source string, err error) error {
 	return cli.Usagef("%s: %s", source, e.Message).WithHint("%s", e.Hint)
 }
 
-// warnOfPlaceholders warns of variables and placeholders of an array that are unlikely to do what the user expects.
-// The spec must not have the exported environment yet.
-func warnOfPlaceholders(a *cli.App, sub *entropy.Submission) {
-	if sub.Array == nil {
-		return
+// checkPlaceholders refuses braces that an array with parameters would not fill as the user expects. With --replace, the
+// user has declared that the program has braces of its own. The spec must not have the exported environment yet.
+func checkPlaceholders(sub *entropy.Submission) error {
+	if sub.Array == nil || len(sub.Array.Params) == 0 || sub.Array.Replace != "" {
+		return nil
 	}
-	spec, unnamed := &sub.Spec, placeholder(sub.Array)
-	words := slices.Concat(spec.Command, spec.Artifacts)
-	for _, name := range slices.Sorted(maps.Keys(spec.Env)) {
-		value := spec.Env[name]
-		if words = append(words, value); hasParam(sub.Array, name) && value != "{"+name+"}" {
-			a.Notef("warning: the parameter %s replaces the variable of that name", name)
-		} else if strings.Contains(value, unnamed) {
-			a.Notef("warning: %s is not replaced in the variable %s; to give each member its own value, use --param %[2]s=VALUES",
-				cli.Printable(unnamed), cli.Printable(name))
+	words := slices.Concat(sub.Spec.Command, sub.Spec.Artifacts, slices.Sorted(maps.Values(sub.Spec.Env)))
+	text := strings.Join(words, " ")
+	var names, unused []string
+	for _, p := range sub.Array.Params {
+		if names = append(names, p.Name); !usesParam(text, p.Name) {
+			unused = append(unused, p.Name)
 		}
 	}
-	if len(sub.Array.Params) == 0 {
-		return
+	const keep = "to keep the program's own braces, add --replace @@"
+	if len(unused) == len(names) && strings.Contains(text, jobs.DefaultReplace) {
+		return cli.Usagef("{} is the member's index, and the job uses no parameter, such as {%s}", names[0]).
+			WithHint("write {NAME} for a value, or read a plain list with --each-line; " + keep)
 	}
-	if sub.Array.Replace == "" && strings.Contains(strings.Join(spec.Command, " "), unnamed) {
-		a.Notef("warning: {} in the command becomes the member's index; write {%s} for a value, or add --replace @@ to keep the braces", sub.Array.Params[0].Name)
+	for _, word := range words {
+		if len(unused) == 0 && strings.ContainsAny(word, ` "'`) { // probably code
+			continue
+		}
+		for _, m := range namedPlaceholder().FindAllStringSubmatch(word, -1) {
+			if !slices.Contains(names, strings.TrimSuffix(m[1], ".stem")) {
+				return cli.Usagef("{%s} is not a parameter", m[1]).WithHint("the array has %s; "+keep, human.Some(names, 5))
+			}
+		}
 	}
-	warnOfUnknownName(a, sub.Array, words)
-	warnOfShellValue(a, sub.Array, spec.Command)
-}
-
-func hasParam(array *entropy.ArraySpec, name string) bool {
-	return slices.ContainsFunc(array.Params, func(p entropy.Param) bool { return p.Name == name })
-}
-
-func namesParam(text, name string) bool {
-	text = strings.ReplaceAll(text, "${", "")
-	return strings.Contains(text, "{"+name+"}") || strings.Contains(text, "{"+name+".stem}")
+	return nil
 }
 
 // usesParam reports whether text has a parameter's placeholder or its shell variable.
 func usesParam(text, name string) bool {
-	return namesParam(text, name) || slices.ContainsFunc(shellVariable().FindAllStringSubmatch(text, -1), func(m []string) bool { return m[1] == name })
+	return strings.Contains(text, "{"+name+"}") || strings.Contains(text, "{"+name+".stem}") ||
+		slices.ContainsFunc(shellVariable().FindAllStringSubmatch(text, -1), func(m []string) bool { return m[1] == name })
 }
 
-// warnOfUnknownName warns of a placeholder that names no parameter. Programs have braces of their own, so a word with
-// spaces or quotes counts only if some parameter is unused.
-func warnOfUnknownName(a *cli.App, array *entropy.ArraySpec, words []string) {
-	text := strings.Join(words, " ")
-	unused := slices.ContainsFunc(array.Params, func(p entropy.Param) bool { return !usesParam(text, p.Name) })
-	for _, word := range words {
-		for _, m := range namedPlaceholder().FindAllStringSubmatch(word, -1) {
-			known := hasParam(array, strings.TrimSuffix(m[1], ".stem")) || "{"+m[1]+"}" == array.Replace
-			if !known && (unused || !strings.ContainsAny(word, ` "'`)) {
-				a.Notef("warning: {%s} is not a parameter and stays as it is", m[1])
-				return
-			}
-		}
-	}
-}
-
-// warnOfShellValue warns if a value with special characters is substituted in the script of sh -c.
-func warnOfShellValue(a *cli.App, array *entropy.ArraySpec, argv []string) {
-	if len(argv) < 3 || !shellCommand().MatchString(argv[0]+" "+argv[1]) {
-		return
-	}
-	for _, p := range array.Params {
-		i := slices.IndexFunc(p.Values, func(v string) bool { return strings.ContainsAny(v, " \t\n\"'`$\\;&|<>()*?[") })
-		if i >= 0 && namesParam(argv[2], p.Name) {
-			a.Notef(`warning: the shell may split or expand %.80q in place of {%s}; "$%[2]s" passes it unchanged`, p.Values[i], p.Name)
-			return
-		}
-	}
-}
-
-// keepLiteral prevents the substitution of parameters in the variables of spec that were exported from the shell.
-func keepLiteral(spec *entropy.JobSpec, exported map[string]string) {
+// keepLiteral prevents substitution in the variables of spec that were exported from the shell. replace is the value of --replace.
+func keepLiteral(spec *entropy.JobSpec, exported map[string]string, replace string) {
 	names := strings.Fields(spec.Env[jobs.EnvLiteral])
 	for name, value := range exported {
-		if spec.Env[name] == value && strings.Contains(value, "{") && namedPlaceholder().MatchString(value) {
+		if spec.Env[name] == value && (strings.Contains(value, "{") || replace != "" && strings.Contains(value, replace)) {
 			names = append(names, name)
 		}
 	}

@@ -53,7 +53,7 @@ func FileSubmissions(ctx context.Context, a *cli.App, name string) ([]entropy.Su
 		}
 		switch {
 		case j.ParamsFile != "":
-			if sub.Array, err = readParams(a, &sub.Spec, resolvePath(dir, j.ParamsFile), j.Params); err != nil {
+			if sub.Array, err = readParams(a, resolvePath(dir, j.ParamsFile), j.Params); err != nil {
 				return nil, nil, bad(err)
 			}
 			sub.Array.Replace, sub.Array.MaxRunning = j.Replace, j.MaxRunning
@@ -71,7 +71,9 @@ func FileSubmissions(ctx context.Context, a *cli.App, name string) ([]entropy.Su
 		case j.MaxRunning != 0 && sub.Array == nil:
 			return nil, nil, bad(cli.Usagef("max_running requires array, each_line or params"))
 		}
-		warnOfPlaceholders(a, sub)
+		if err := checkPlaceholders(sub); err != nil {
+			return nil, nil, bad(err)
+		}
 		if sub.Array != nil {
 			sub.Array.MaxFailures = j.MaxFailures
 		} else if j.MaxFailures != 0 {

@@ -85,14 +85,14 @@ var options = []option{
 	parsed("param", func(f *Flags) any { return &f.param }, nil,
 		"submit an array with one job for each combination of `NAME=VALUES`, such as lr=0.1,0.01 or seed=1..5; the value is the "+
 			"variable NAME, and replaces {NAME} in ARGV, --env and --artifact (repeatable)"),
-	parsed("params", func(f *Flags) any { return membersFlag{"params", &f.paramsFile, &f.repeated} }, nil,
+	parsed("params", func(f *Flags) any { return onceFlag{&f.paramsFile, oneList} }, nil,
 		"like --param, with one job for each row of the CSV `FILE` (- for standard input), whose first row has the names"),
-	parsed("array", func(f *Flags) any { return membersFlag{"array", &f.Array, &f.repeated} }, nil,
+	parsed("array", func(f *Flags) any { return onceFlag{&f.Array, oneList} }, nil,
 		"submit an array with one job for each of the `INDEXES`: a range (0-99), a list (3,7,9) or a step (0-99:10), with %N to "+
-			"run at most N at a time (1-10%2); the index replaces {} in ARGV and is in ENTROPY_INDEX"),
-	parsed("each-line", func(f *Flags) any { return membersFlag{"each-line", &f.EachLine, &f.repeated} }, nil,
-		"submit an array with one job for each non-blank line of `FILE` (- for standard input); the line replaces {} in ARGV and is in ENTROPY_LINE"),
-	parsed("replace", func(f *Flags) any { return &f.replace }, nil, "use `TEXT` as the placeholder in ARGV instead of {}"),
+			"run at most N at a time (1-10%2); the index replaces {} in ARGV and --env, and is in ENTROPY_INDEX"),
+	parsed("each-line", func(f *Flags) any { return onceFlag{&f.EachLine, oneList} }, nil,
+		"submit an array with one job for each non-blank line of `FILE` (- for standard input); the line replaces {} in ARGV and --env, and is in ENTROPY_LINE"),
+	parsed("replace", func(f *Flags) any { return &f.replace }, nil, "use `TEXT` as the placeholder instead of {}, and allow other braces"),
 	parsed("max-running", func(f *Flags) any { return &f.maxRunning }, nil,
 		"run at most `N` members of the array at a time, like %N in --array (default: no limit)"),
 	parsed("max-failures", func(f *Flags) any { return &f.maxFailures }, nil,
@@ -157,7 +157,7 @@ var options = []option{
 		"like --checkpoint, but each member saves its own shard as ready/step-N; a step is complete when all have saved it"),
 
 	// Notifications.
-	parsed("notify", func(f *Flags) any { return (*notifyFlag)(&f.Spec.Notify) }, takeNotify,
+	parsed("notify", func(f *Flags) any { return onceFlag{&f.Spec.Notify, "a job has only one notification target"} }, takeNotify,
 		"send a message to `TARGET`, which an admin defines, when the job or array ends"),
 	field("notify-on", func(s *spec) *string { return &s.NotifyOn }, "send the message on this `EVENT`: end (default) or fail"),
 }

@@ -146,9 +146,9 @@ func TestChangedKeepsTheCheckpointSignal(t *testing.T) {
 
 func TestNotifyOverridesTheScript(t *testing.T) {
 	script, line := new(pflag.FlagSet), new(pflag.FlagSet)
-	target := notifyFlag("ops")
-	script.Var(&target, "notify", "")
-	line.Var(new(notifyFlag), "notify", "")
+	target := "ops"
+	script.Var(onceFlag{value: &target}, "notify", "")
+	line.Var(onceFlag{value: new(string)}, "notify", "")
 	if err := line.Set("notify", "me"); err != nil {
 		t.Fatal(err)
 	}

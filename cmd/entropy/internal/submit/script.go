@@ -2,6 +2,7 @@ package submit
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -31,6 +32,7 @@ type script struct {
 	path       string
 	shipped    string // the file to upload: path, or a copy without the byte-order mark
 	directives []directive
+	translated directive // the flags for the foreign lines
 	foreign    []foreignLine
 	variables  string   // shell code that exports the Slurm or PBS variables
 	late       []string // warnings about directives after the first command
@@ -246,9 +248,13 @@ func (s *script) flags(given *pflag.FlagSet) (*Flags, error) {
 	header := pflag.NewFlagSet(s.path, pflag.ContinueOnError)
 	header.Usage = func() {}
 	merged.Register(header)
-	for _, d := range s.directives {
+	var array string // of the foreign lines, which an #ENTROPY line may override
+	for i, d := range append([]directive{s.translated}, s.directives...) {
 		if err := header.Parse(d.words); err != nil {
 			return nil, cli.Usagef("%s:%d: %v", s.path, d.line, err).WithHint("%s lines take the flags of entropy submit; see entropy submit --help", directiveMark)
+		}
+		if i == 0 {
+			array, merged.Array = merged.Array, ""
 		}
 		if header.NArg() > 0 {
 			return nil, cli.Usagef("%s:%d: %q is not a flag", s.path, d.line, header.Arg(0)).WithHint("quote a value that has spaces, as in --name 'two words'")
@@ -260,6 +266,7 @@ func (s *script) flags(given *pflag.FlagSet) (*Flags, error) {
 			return nil, cli.Usagef("%s:%d: a script cannot set the job ID", s.path, d.line).WithHint("give --id on the command line")
 		}
 	}
+	merged.Array = cmp.Or(merged.Array, array)
 	if err := override(header, given); err != nil {
 		return nil, err
 	}
@@ -286,11 +293,8 @@ func override(dst, src *pflag.FlagSet) (err error) {
 			err = to.Value.(pflag.SliceValue).Replace(from.GetSlice())
 			return
 		}
-		if members, ok := to.Value.(membersFlag); ok { // overriding the script's value needs no warning
-			*members.value, *members.repeated = "", *f.Value.(membersFlag).repeated
-		}
-		if target, ok := to.Value.(*notifyFlag); ok {
-			*target = "" // Set rejects a second target
+		if once, ok := to.Value.(onceFlag); ok {
+			*once.value = ""
 		}
 		err = to.Value.Set(f.Value.String())
 	})

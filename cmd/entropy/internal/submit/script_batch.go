@@ -66,9 +66,12 @@ func (b *BatchScript) Read(a *cli.App, path string, text []byte, given slurm.Opt
 	if err := cmp.Or(os.WriteFile(s.shipped, text, 0o700), s.readHeader()); err != nil {
 		return err
 	}
-	own, notes := readForeign(path, s.foreign, unusableInScript)
+	own, notes, err := readForeign(path, s.foreign, unusableInScript)
 	if given.Has("ignore-pbs") || own.Has("ignore-pbs") {
-		own, notes = readForeign(path, slices.DeleteFunc(s.foreign, func(l foreignLine) bool { return l.mark == pbsMark }), unusableInScript)
+		own, notes, err = readForeign(path, slices.DeleteFunc(s.foreign, func(l foreignLine) bool { return l.mark == pbsMark }), unusableInScript)
+	}
+	if err != nil {
+		return err
 	}
 	b.Options = maps.Clone(own)
 	b.Options.Override(given)
@@ -82,7 +85,7 @@ func (b *BatchScript) Read(a *cli.App, path string, text []byte, given slurm.Opt
 		a.Notef("%s", cli.Printable(note))
 	}
 	// The command line overrides the #ENTROPY lines, which override the #SBATCH lines.
-	s.directives = append([]directive{{1, b.Translation.Words}}, s.directives...)
+	s.translated = directive{1, b.Translation.Words}
 	overrides := pflag.NewFlagSet("", pflag.ContinueOnError)
 	new(Flags).Register(overrides)
 	for option, flag := range map[string]string{"job-name": "name", "time": "run-timeout",

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
@@ -26,7 +27,7 @@ type foreignLine struct {
 
 // readForeign converts directives to Slurm options, and returns a note for each part that it ignores. The "unusable"
 // callback returns why an option is ignored, or "" if it is supported.
-func readForeign(path string, lines []foreignLine, unusable func(option string) string) (all slurm.Options, notes []string) {
+func readForeign(path string, lines []foreignLine, unusable func(option string) string) (all slurm.Options, notes []string, _ error) {
 	all, table := slurm.Options{}, slurm.Sbatch()
 	for _, l := range lines {
 		note := func(format string, args ...any) {
@@ -35,10 +36,8 @@ func readForeign(path string, lines []foreignLine, unusable func(option string) 
 		o := slurm.Options{}
 		if l.mark == pbsMark {
 			readPBS(l.words, o, func(what string) { note("%s is ignored; %s", what, noEquivalent) })
-		} else {
-			for _, problem := range table.ParseLine(l.words, o) {
-				note("%v; it is ignored", problem)
-			}
+		} else if err := table.ParseLine(l.words, o); err != nil {
+			return nil, nil, cli.Usagef("%s:%d: %s %v", path, l.line, l.mark, err).WithHint("correct the line, or disable it with a second #")
 		}
 		for _, name := range o.Names() {
 			if why := unusable(name); why != "" {
@@ -48,7 +47,7 @@ func readForeign(path string, lines []foreignLine, unusable func(option string) 
 		}
 		all.Override(o)
 	}
-	return all, notes
+	return all, notes, nil
 }
 
 const noEquivalent = "Entropy has no equivalent"
@@ -124,7 +123,10 @@ func (s *script) translateForeign(now time.Time) (said []string, err error) {
 	if len(s.foreign) == 0 {
 		return nil, nil
 	}
-	o, notes := readForeign(s.path, s.foreign, unusableForSubmit)
+	o, notes, err := readForeign(s.path, s.foreign, unusableForSubmit)
+	if err != nil {
+		return nil, err
+	}
 	t, err := translate(o, now)
 	if err != nil {
 		return nil, err
@@ -144,7 +146,7 @@ func (s *script) translateForeign(now time.Time) (said []string, err error) {
 		s.variables = slurmVariables
 	}
 	if len(t.Words) > 0 {
-		s.directives = append([]directive{{s.foreign[0].line, t.Words}}, s.directives...)
+		s.translated = directive{s.foreign[0].line, t.Words}
 		said = append(said, fmt.Sprintf("%s: using %s lines as: %s", s.path, s.foreign[0].mark, strings.Join(t.Words, " ")))
 	}
 	for _, note := range t.notes {
