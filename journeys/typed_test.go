@@ -16,7 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
-const prompt = "Type numbers, all or none."
+const prompt = "Type numbers, all or none:"
 
 // erased matches the text of a progress bar, which the user no longer sees.
 var erased = regexp.MustCompile(".*\x1b\\[K")

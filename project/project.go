@@ -29,18 +29,20 @@ type Options struct {
 	Progress func(files, bytes int64)
 }
 
-// Upload stores a directory for [entropy.JobSpec.Project]. It honors .gitignore and .entropyignore,
-// and leaves out .git and installed Python environments. The notes tell users what else was left out.
+// Upload stores a directory for [entropy.JobSpec.Project]. It leaves out .git, installed Python environments and ignored
+// files. It fails if Git ignores files on which no .entropyignore has decided, and the error's hint has the lines to add.
+// The notes tell users what else was left out.
 func Upload(ctx context.Context, service entropy.Service, dir string, o Options) (tree *entropy.Tree, notes []string, err error) {
 	return upload(ctx, service, dir, o, listProject)
 }
 
 func listProject(ctx context.Context, dir string, o snapshot.Options) (*snapshot.Snapshot, error) {
 	o.Fetched, o.Omit = changes.Fetched(dir)
+	o.Edited = changes.Edited(dir)
 	return snapshot.Project(ctx, dir, o)
 }
 
-// UploadInput stores everything in a directory, for [entropy.JobSpec.InputTrees].
+// UploadInput stores a directory for [entropy.JobSpec.InputTrees]. It treats .git and ignored files as Upload does.
 func UploadInput(ctx context.Context, service entropy.Service, dir string, o Options) (tree *entropy.Tree, notes []string, err error) {
 	return upload(ctx, service, dir, o, snapshot.Input)
 }
@@ -49,6 +51,9 @@ type lister func(context.Context, string, snapshot.Options) (*snapshot.Snapshot,
 
 func upload(ctx context.Context, service entropy.Service, dir string, o Options, list lister) (*entropy.Tree, []string, error) {
 	s, err := list(ctx, dir, snapshot.Options{Links: o.Links, CacheDir: snapshot.DefaultCacheDir()})
+	if err == nil {
+		err = s.CheckDecided()
+	}
 	if err != nil {
 		return nil, nil, err
 	}

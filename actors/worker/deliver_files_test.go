@@ -279,6 +279,7 @@ func TestNoVersionIsLost(t *testing.T) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			f, dir, random := newFabric(t), t.TempDir(), rand.New(rand.NewPCG(seed, 0))
 			f.must(os.WriteFile(dir+"/.gitignore", []byte("ignored\n"), 0o644))
+			f.must(os.WriteFile(dir+"/.entropyignore", []byte("# stays: /ignored/\n"), 0o644))
 			f.must(os.WriteFile(dir+"/code", nil, 0o644))
 			f.startNode(Config{Exec: true})
 			var runs []*projectRun
@@ -297,10 +298,11 @@ func TestNoVersionIsLost(t *testing.T) {
 						text += "printf " + r.wrote[names[i]] + " >" + names[i] + "; "
 					}
 					end, edit := []string{"exit 0", "exit 1", "cancel"}[random.IntN(3)], func(*entropy.JobSpec) {}
-					var fetched []string
+					fetched, _ := changes.Fetched(dir)
 					if random.Uint64N(3) < seed { // from no --here jobs to only those
 						edit = f.inCopyOf(dir)
-						fetched, _ = changes.Fetched(dir)
+					} else if changes.Edited(dir)(t.Context(), "ignored/four.txt") {
+						fetched = nil
 					}
 					if !slices.Contains(fetched, "ignored/four.txt") {
 						delete(r.saw, "ignored/four.txt")

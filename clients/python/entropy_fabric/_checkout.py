@@ -1,9 +1,19 @@
-"""The Git commit that a directory has checked out, in the command line's format."""
+"""Asks Git about a directory, as the command line does."""
 
 from __future__ import annotations
 
+import os
 import re
 import subprocess
+
+
+def output(directory: str, *args: str) -> str:
+    """Returns the output of a Git command, or "" if Git is missing."""
+    command = ["git", "-c", "core.fsmonitor=", *args]  # fsmonitor would run a program
+    try:
+        return os.fsdecode(subprocess.run(command, cwd=directory, stdin=subprocess.DEVNULL, capture_output=True, check=False).stdout)
+    except OSError:
+        return ""
 
 
 def describe(directory: str) -> str:

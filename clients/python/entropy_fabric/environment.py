@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from . import runner
 from .errors import EntropyError
 from .layout import Layout
-from .listing import some
+from .omissions import some
 
 if TYPE_CHECKING:
     from .client import Client

@@ -8,8 +8,11 @@ import re
 from re import Pattern
 from typing import NamedTuple
 
+from . import _checkout
+
 _OWN_FILE = ".entropyignore"
 IGNORE_FILES = (".gitignore", _OWN_FILE)
+STAYS, LIFTS = "# stays: ", "# lifts: "
 
 
 class Rule(NamedTuple):
@@ -23,23 +26,38 @@ class Rule(NamedTuple):
     own: bool = False  # it is from an .entropyignore, so it takes precedence over all of Git's
     dotted: bool = False  # the pattern's last element starts with a dot
     text: str = ""  # its line
+    stays: bool = False  # it is a "# stays:" comment, which declines a path and excludes nothing
+    lifts: tuple[str, ...] = ()  # the only rules of Git that it overrides, from "# lifts:" comments; () means all
+
+
+def _matching(rules: list[Rule], path: str, is_directory: bool) -> list[Rule]:
+    path = _bytewise(path)
+    name = path.rpartition("/")[2]
+    return [
+        rule
+        for rule in rules
+        if (is_directory or not rule.directory_only) and rule.pattern.fullmatch(path[len(rule.base) :] if rule.anchored else name)
+    ]
 
 
 def match(rules: list[Rule], path: str, is_directory: bool) -> Rule | None:
     """Returns the rule that decides about a path."""
-    path = _bytewise(path)
-    name = path.rpartition("/")[2]
-    git: Rule | None = None
-    for rule in reversed(rules):
-        if (
-            (rule.own or not git)
-            and (is_directory or not rule.directory_only)
-            and rule.pattern.fullmatch(path[len(rule.base) :] if rule.anchored else name)
-        ):
-            if rule.own:
-                return rule
-            git = rule
-    return git
+    found = _matching(rules, path, is_directory)
+    if not found:
+        return None
+    git = [rule for rule in found if not rule.own]
+    own = [r for r in found if r.own and not r.stays and (not r.lifts or all(other.negated or other.text in r.lifts for other in git))]
+    return next(reversed(own or git), None)
+
+
+def excluders(rules: list[Rule], path: str, is_directory: bool) -> list[str]:
+    """Returns the line of each of Git's rules that excludes a path."""
+    return [os.fsdecode(rule.text.encode("latin-1")) for rule in _matching(rules, path, is_directory) if not rule.own and not rule.negated]
+
+
+def stays(rules: list[Rule], path: str, is_directory: bool) -> bool:
+    """Reports whether the user has chosen not to ship a path."""
+    return any(rule.stays for rule in _matching(rules, path, is_directory))
 
 
 def _matches_any_name(rule: Rule, path: str, is_directory: bool) -> bool:
@@ -57,8 +75,16 @@ def _match_by_name(rules: list[Rule], path: str, is_directory: bool) -> Rule | N
 def in_directory(rules: list[Rule], directory: str, base: str) -> list[Rule]:
     """Returns the rules that apply in a directory, given those of its parent. Git's rules end where another repository begins."""
     if exclude := _exclude_file(directory):
-        rules = [rule for rule in rules if rule.own] + _of_file(exclude, base)
+        rules = [rule for rule in rules if rule.own] + _global_rules(directory, base) + _of_file(exclude, base)
     return rules + [rule for name in IGNORE_FILES for rule in _of_file(os.path.join(directory, name), base)]
+
+
+def _global_rules(top: str, base: str) -> list[Rule]:
+    default = os.path.join(os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config"), "git", "ignore")
+    try:
+        return _of_file(_checkout.output(top, "config", "--path", "core.excludesFile").strip() or default, base)
+    except OSError:  # Git too goes on without an unreadable file
+        return []
 
 
 def inherited(directory: str) -> tuple[list[Rule], str]:
@@ -114,8 +140,17 @@ def _of_file(file: str, base: str) -> list[Rule]:
         return []
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         data = data.decode("utf-16", "replace").encode()
-    rules = (_parse(line.rstrip("\r"), _bytewise(base)) for line in data.removeprefix(codecs.BOM_UTF8).decode("latin-1").split("\n"))
-    return [rule._replace(own=os.path.basename(file) == _OWN_FILE) for rule in rules if rule]
+    own = os.path.basename(file) == _OWN_FILE
+    rules: list[Rule] = []
+    lifts: tuple[str, ...] = ()
+    for line in data.removeprefix(codecs.BOM_UTF8).decode("latin-1").split("\n"):
+        line, declines = line.rstrip("\r"), own and line.startswith(STAYS)
+        if own and line.startswith(LIFTS):
+            lifts += (line.removeprefix(LIFTS),)
+        elif rule := _parse(line.removeprefix(STAYS) if declines else line, _bytewise(base)):
+            rules.append(rule._replace(own=own, stays=declines, lifts=lifts if rule.negated else ()))
+            lifts = ()
+    return rules
 
 
 def _parse(line: str, base: str) -> Rule | None:

@@ -41,7 +41,7 @@ class Shipment:
         self.project = None if project is None else Tree(project, True, links)
 
     def add(self, path: "str | os.PathLike[str]") -> None:
-        """Adds an input under its own name. A directory comes with all that is below it."""
+        """Adds an input under its own name. A directory comes without .git and ignored files."""
         local = os.path.abspath(os.fspath(path))
         try:
             info = _stat(local)

@@ -14,12 +14,9 @@ from typing import NamedTuple, Union
 from . import ignore
 from .content import _stat
 from .errors import InvalidRequest
+from .omissions import DATABASE_LOG, KEY_NAME, MAX_ENTRIES, UNFINISHED_DOWNLOAD, Omissions, is_environment, some
 
 log = logging.getLogger("entropy_fabric")
-
-MAX_ENTRIES = 250_000
-_CACHES = {"__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache"}  # ignored without a note
-_UNFINISHED_DOWNLOAD = re.compile(r"\.part-[0-9a-f]{64}")
 
 Links = Union[str, Mapping[str, str]]
 
@@ -70,19 +67,9 @@ def _empty_submodules(entries: list[Entry]) -> list[str]:
     return empty
 
 
-def some(names: list[str]) -> str:
-    """Lists the first three names, and counts the others."""
-    return ", ".join(names[:3]) + (f" and {len(names) - 3} more" if names[3:] else "")
-
-
-@functools.lru_cache(maxsize=128)
-def _note_ignored(project: str, names: str) -> None:
-    """The cache keeps a loop of submissions from repeating the note."""
-    log.warning("project %s: ignore rules leave out %s", project, names)
-
-
 @functools.lru_cache(maxsize=128)
 def _note_exposed(project: str, line: str, names: str) -> None:
+    """The cache keeps a loop of submissions from repeating the note."""
     log.warning(
         "project %s: the line %s in .entropyignore also uploads paths that other rules exclude, such as %s; "
         "remove that line or narrow it to what the job needs, and change any credentials in those paths",
@@ -114,7 +101,6 @@ class Listing:
         self.entries: list[Entry] = []
         self._links = {"": links} if isinstance(links, str) else {posixpath.normpath(k) if k else "": v for k, v in (links or {}).items()}
         self._undecided: list[str] = []
-        self._ignored: list[str] = []
         self._hidden: list[str] = []
         self._exposed: list[str] = []  # what a line such as !/data/** ships although it is excluded by name
         self._exposing = ""  # the first such line
@@ -123,14 +109,15 @@ class Listing:
             raise _invalid(f"invalid choice for links: {links!r}", 'use "ship", "keep" or {path: choice}')
         self._root = os.path.realpath(self.local)
         try:
-            rules, self._prefix = ignore.inherited(self._root) if project else ([], "")
+            rules, self._prefix = ignore.inherited(self._root)
+            if not project:  # the user wants its data, whatever the project around it leaves out
+                rules = [r for r in rules if not r.own and (r.negated or r.dotted or KEY_NAME.match(posixpath.basename(r.text)))]
+            self.omissions = Omissions(self._root, self._prefix, project)
             self._walk(_Place(self._root, "", rules, self._root, "", ()))
             pointers = [e.path for e in self.entries if project and _is_lfs_pointer(e)]
             submodules = _empty_submodules(self.entries) if project else []
         except OSError as e:
             raise _invalid(f"{e.filename or directory} cannot be read: {e.strerror or e}", "specify a readable local directory") from None
-        if self._ignored:
-            _note_ignored(self.local, some(self._ignored))
         if self._hidden:
             log.warning("the hidden entries of your home directory are not shipped: %s; to ship one, add !PATH to .entropyignore",
                         some(self._hidden))
@@ -154,11 +141,11 @@ class Listing:
         with os.scandir(at.local) as listing:
             found = sorted(listing, key=lambda d: d.name)
         at = at._replace(above=at.above + (at.local,))
-        if self.project and any(d.name == ".git" or d.name in ignore.IGNORE_FILES for d in found):
+        if any(d.name == ".git" or d.name in ignore.IGNORE_FILES for d in found):
             at = at._replace(rules=ignore.in_directory(at.rules, at.local, self._prefix + at.path))
         for d in found:
             name = at.path + d.name
-            if _UNFINISHED_DOWNLOAD.fullmatch(d.name) or (self.project and self._excluded(at, d, name)):
+            if UNFINISHED_DOWNLOAD.fullmatch(d.name) or self._excluded(at, d, name):
                 continue
             if any(c in "\n\r" or "\ud800" <= c <= "\udfff" for c in d.name):
                 raise _invalid(
@@ -177,26 +164,40 @@ class Listing:
             else:
                 self._add_file(d.path, name)
 
+    def _is_log_of_shipped(self, name: str) -> bool:
+        """Reports whether a file is a log of a shipped SQLite or DuckDB database, which is incomplete without it."""
+        found = DATABASE_LOG.fullmatch(name)
+        database = next((e for e in self.entries if e.path == found[1] and e.info), None) if found and found[2] != "-shm" else None
+        if not database:
+            return False
+        with open(database.local, "rb") as f:
+            header = f.read(16)
+        return header == b"SQLite format 3\0" or header[8:12] == b"DUCK"
+
     def _excluded(self, at: _Place, d: os.DirEntry[str], name: str) -> bool:
+        if self._is_log_of_shipped(name):
+            return False
         is_directory = os.path.isdir(d.path) if d.is_symlink() else d.is_dir()
         rule = ignore.match(at.rules, self._prefix + name, is_directory)
         hidden = at.local == self._home and d.name.startswith(".")  # such as .ssh, which a line like !*/ must not ship
-        # Only an .entropyignore can bring back .git or an environment.
-        if rule and (not rule.negated or (rule.own and (rule.dotted or not hidden))):
-            if rule.negated:
-                self._check_exposure(at.rules, rule, name, is_directory)
-            elif _CACHES.isdisjoint(name.split("/")):
-                self._ignored.append(name)
-            return not rule.negated
+        if rule and rule.own and not rule.negated:
+            self.omissions.decided.append(name)
+            return True
+        if (rule and not rule.negated) or self.omissions.in_ignored_directory(name):
+            if not self.omissions.overrule(at.rules, name, is_directory):
+                return True
+        elif rule and rule.own and (rule.dotted or not hidden):  # only an .entropyignore can bring back .git or an environment
+            self._check_exposure(at.rules, rule, name, is_directory)
+            return False
         if hidden:
             self._hidden.append(name)
             return True
-        if is_directory and any(os.path.lexists(os.path.join(d.path, mark)) for mark in ("pyvenv.cfg", "conda-meta")):
+        if is_directory and self.project and is_environment(d.path):
             log.warning(
                 "%s is not shipped: an installed environment works only where it was built; use setup= to build it on the workers", name
             )
             return True
-        return d.name == ".git" or _holds_fetched_copies(d.path, name)
+        return d.name == ".git" or (self.project and _holds_fetched_copies(d.path, name))
 
     def _check_exposure(self, rules: list[ignore.Rule], rule: ignore.Rule, name: str, is_directory: bool) -> None:
         """Records a path that a rule of an .entropyignore ships without naming it."""

@@ -16,10 +16,10 @@ from .content import Blob, Hashes, _growing_file, read_small
 from .errors import InvalidRequest
 from .fetched_packs import LARGE_FILE as LARGE_FILE
 from .fetched_packs import MAX_PACK as MAX_PACK
-from .listing import MAX_ENTRIES as MAX_ENTRIES
 from .listing import Entry as Entry
 from .listing import Links as Links
 from .listing import Listing, _invalid
+from .omissions import MAX_ENTRIES as MAX_ENTRIES
 
 log = logging.getLogger("entropy_fabric")
 
@@ -29,7 +29,11 @@ SURPRISING_BYTES, SURPRISING_FILES = 500 << 20, 50_000
 
 
 class Tree(Listing):
-    """A listed project or input directory."""
+    """A listed project or input directory, in which every ignored file is decided."""
+
+    def __init__(self, directory: str | os.PathLike[str], project: bool, links: Links | None = None) -> None:
+        super().__init__(directory, project, links)
+        self.omissions.check_decided({e.path for e in self.entries})
 
     def find(self, name: str) -> int | None:
         """Returns the index of the entry that a job sees under a name. A name below a link stands for that link."""

@@ -188,13 +188,13 @@ sys.exit(me.attempt == 1)
                 pool.map(repr, [value, value])
                 self.assertEqual(log.warning.call_count, warnings)
 
-    def test_ignored_paths_are_named(self) -> None:
+    def test_undecided_paths_are_refused(self) -> None:
         project = self.lab.home / "ignoring"
         (project / "data").mkdir(parents=True)
+        (project / "data" / "rows").write_text("1")
         (project / ".gitignore").write_text("data")
-        with self.assertLogs("entropy_fabric", "WARNING") as logged:
+        with self.assertRaisesRegex(ValueError, "\n!/data/\n"):
             self.pool(project=project)
-        self.assertIn("leave out data", logged.output[0])
 
     def test_a_deadlock_gets_a_warning(self) -> None:
         actor = self.lab.client().submit([sys.executable, "-c", """

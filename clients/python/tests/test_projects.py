@@ -40,8 +40,8 @@ class TestProjects(unittest.TestCase):
             (self.project / name).write_text(text, encoding="utf-8")
 
     def test_fetch_replaces_only_unedited_files(self) -> None:
-        self.write({".gitignore": "out\n", "notes": "old", "state": "old"})
-        script = "mkdir out; echo $0 | tee notes state out/a out/b; ln -s a out/last; ln -s ../.git out/git; "
+        self.write({".gitignore": "out\n", ".entropyignore": "# stays: /out/\n", "notes": "old", "state": "old"})
+        script = "mkdir -p out; echo $0 | tee notes state out/a out/b; ln -sf a out/last; ln -sf ../.git out/git; "
         script += "touch empty; head -c 3000000 /dev/zero >big"
         first = client.submit(["sh", "-c", script, "1"], project=self.project).wait(PATIENCE)
         self.write({"notes": "mine"})
@@ -54,8 +54,8 @@ class TestProjects(unittest.TestCase):
         with self.assertLogs("entropy_fabric", "WARNING"):
             client.submit(["sh", "-c", script, "2"], project=self.project).wait(PATIENCE).fetch(self.project)
         self.assertEqual([(self.project / name).read_text() for name in ("out/last", "out/b")], ["2\n", "mine"])
-        self.assertEqual((self.project / f"job-{first.number}.files/out/a").read_text(), "1\n")
-        self.assertFalse((self.project / f"job-{first.number}.files/state").exists())  # the second job started from it
+        for name in "state", "out/a":  # the second job started from them
+            self.assertFalse((self.project / f"job-{first.number}.files" / name).exists())
         sweep = client.map(["sh", "-c", "ls | grep job- || echo {} >score-{}"], ["x", "y"], project=self.project).wait(PATIENCE)
         self.assertEqual(sweep.fetch(self.project), [self.project / "score-x", self.project / "score-y"])
 
@@ -105,6 +105,7 @@ class TestProjects(unittest.TestCase):
         self.write(
             {
                 ".gitignore": "\ufeff*.log\r\n!keep.log\r\n/build/\r\ndocs/**/*.tmp\r\n[!a]x\r\n",
+                ".entropyignore": "# stays: *\n.entropyignore\n",
                 "a.log": "",
                 "keep.log": "1",
                 "build/x": "",
@@ -142,12 +143,11 @@ class TestProjects(unittest.TestCase):
         self.assertIn(".ssh", logs.output[0])
         self.assertEqual(sorted(job.result(PATIENCE).split()), ["./.wanted", "./code/.env"])
 
-    def test_ignored_caches_are_not_reported(self) -> None:
+    def test_ignored_caches_need_no_decision(self) -> None:
         self.write({".pytest_cache/.gitignore": "*", ".pytest_cache/README.md": "",
                     ".gitignore": "data\n.mypy_cache", ".mypy_cache/x": "", "data": ""})
-        with self.assertLogs("entropy_fabric", "WARNING") as logs:
-            client.submit(["true"], project=self.project).wait(PATIENCE)
-        self.assertRegex(logs.output[0], "ignore rules leave out data$")
+        with self.assertRaisesRegex(InvalidRequest, "files that Git ignores: data\n"):
+            client.submit(["true"], project=self.project)
 
     def test_entropyignore_outranks_git(self) -> None:
         self.write(

@@ -8,10 +8,12 @@ import (
 	"maps"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
@@ -21,10 +23,8 @@ type OmissionKind int
 
 // The kinds of [Omission].
 const (
-	IgnoredFiles    OmissionKind = iota + 1 // Git's rules exclude them
-	GitHistory                              // a .git directory
-	LinkedHistory                           // the .git of a worktree or submodule, whose history is elsewhere and cannot be shipped
-	GloballyIgnored                         // only the user's global ignore file excludes them, so they are shipped by default
+	IgnoredFiles OmissionKind = iota + 1 // Git's rules exclude them
+	GitHistory                           // a .git directory
 )
 
 // Omission is a set of paths on which no .entropyignore has decided. One rule excludes them all, so shipping them lifts
@@ -74,13 +74,42 @@ func (s *Snapshot) Omissions(limit int, split string) (list []*Omission) {
 	return list
 }
 
+// CheckDecided refuses a directory in which Git ignores files on which no .entropyignore has decided. Only the user can tell
+// data, without which a job may succeed with a wrong result, from credentials. The hint has the lines to choose from.
+func (s *Snapshot) CheckDecided() error {
+	if !slices.ContainsFunc(s.exclusions(1), func(x *exclusion) bool { return x.kind == IgnoredFiles && x.Files > 0 }) {
+		return nil
+	}
+	var names, lines []string
+	rest := []string{"# To decline all the rest, now and later:", staysPrefix + "*"}
+	for _, o := range s.Omissions(jobs.MaxTreeEntries, "") {
+		if o.Kind != IgnoredFiles {
+			continue
+		}
+		if o.Files > 0 {
+			name := o.Name(func(name string) string { return name })
+			about := "# " + name + ": " + human.Size(o.Size) + " in " + human.Count(o.Files, "file")
+			if len(o.Keys) > 0 {
+				about += "; " + o.Keys[0] + " may hold credentials"
+			}
+			names, lines = append(names, name), append(lines, about)
+		}
+		lines = append(lines, o.Lines(o.Files == 0 || len(o.Keys) < o.Files, s.Dir, "")...)
+		if len(o.patterns) == maxPatterns { // the rest would include some of its files
+			rest = nil
+		}
+	}
+	return invalid("the job would run without files that Git ignores: %s", human.Some(names, 5)).
+		WithHint("add the lines that you want to %s; ! ships a path:\n%s", filepath.Join(s.Dir, ownIgnoreFile), strings.Join(append(lines, rest...), "\n"))
+}
+
 // groupKeys yields the undecided exclusions, with equal keys for those that form one omission: the paths that one rule
 // excludes below one of the project's directories. At the top, only many files with one extension are grouped.
 func groupKeys(all []*exclusion, split string) func(yield func(*exclusion, string) bool) {
 	keyOf := func(x *exclusion) (key string, atTop bool) {
 		below, inside := strings.CutPrefix(x.path, split)
 		switch first, _, nested := strings.Cut(below, "/"); {
-		case x.kind != IgnoredFiles, x.dir && !nested, strings.HasPrefix(path.Base(x.path), "."):
+		case x.kind != IgnoredFiles, x.dir && !nested, strings.HasPrefix(path.Base(x.path), "."), !x.dir && len(x.Keys) > 0:
 			return x.path, false
 		case !nested:
 			return x.by + "\n" + path.Join(path.Dir(x.path), "*"+path.Ext(x.path)), true
@@ -151,8 +180,6 @@ func (o *Omission) Lines(ship bool, root, dir string) (lines []string) {
 			lines = append(append(lines, lifts()...), "!"+pattern)
 		case ship:
 			lines = append(lines, "!"+pattern)
-		case o.Kind == GloballyIgnored:
-			lines = append(lines, pattern)
 		default:
 			lines = append(lines, staysPrefix+pattern)
 		}

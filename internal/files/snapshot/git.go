@@ -3,7 +3,6 @@ package snapshot
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -105,15 +104,11 @@ func Enclosing(dir string) string {
 	return top
 }
 
-// globalRules returns the rules of the user's global ignore file, or none if dir is not in a checkout.
-func globalRules(ctx context.Context, dir, configDir string) rules {
-	if top, _ := checkoutOf(dir); top == "" {
-		return nil
-	}
-	git := exec.CommandContext(ctx, "git", "config", "--path", "core.excludesFile")
-	git.Dir = dir
-	out, _ := git.Output() // it fails if the setting is absent
-	file := cmp.Or(strings.TrimSpace(string(out)), filepath.Join(cmp.Or(configDir, filepath.Join(realHome(), ".config")), "git", "ignore"))
-	rs, _ := rules(nil).withFile(file, "") // Git too goes on without an unreadable file
-	return rs
+// globalIgnoreFile returns the path of the user's global ignore file for a checkout.
+func globalIgnoreFile(top string) string {
+	git := exec.Command("git", "config", "--path", "core.excludesFile")
+	git.Dir = top
+	out, _ := git.Output()                 // it fails if the setting is absent
+	config := os.Getenv("XDG_CONFIG_HOME") //nolint:forbidigo // Git's setting, not ours
+	return cmp.Or(strings.TrimSpace(string(out)), filepath.Join(cmp.Or(config, filepath.Join(realHome(), ".config")), "git", "ignore"))
 }

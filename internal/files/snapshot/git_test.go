@@ -5,11 +5,13 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -30,7 +32,8 @@ print(*(e.path for e in Listing(sys.argv[1], True).entries if e.kind != "d"), se
 		t.Fatal(err, warnings.String())
 	}
 	for client, got := range map[string][]string{"Go": listed(s), "Python": strings.FieldsFunc(string(out), func(r rune) bool { return r == '\n' })} {
-		if extra, missing := without(got, want), without(want, got); len(extra)+len(missing) > 0 {
+		extra := slices.DeleteFunc(without(got, want), func(name string) bool { return path.Base(name) == ".gitmodules" }) // Git tracks it
+		if missing := without(want, got); len(extra)+len(missing) > 0 {
 			t.Errorf("%s wrongly ships %q, and leaves out %q", client, extra, missing)
 		}
 	}
@@ -198,4 +201,61 @@ func TestEachUnusualPatternMatchesAsInGit(t *testing.T) {
 	}
 	write(t, dir, files)
 	wantShipped(t, dir, strings.Split(strings.TrimSuffix(g.git(dir, "", "ls-files", "-z", "--others", "--exclude-standard"), "\x00"), "\x00"))
+}
+
+// Go and Python refuse the same directories, and accept each other's lines, which ship all data and no credentials.
+func TestRefusalHasTheLines(t *testing.T) {
+	python := testenv.Program(t, "python3")
+	refusals := map[string]func(dir string) string{
+		"Go": func(dir string) string {
+			s, err := Project(t.Context(), dir, Options{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := s.CheckDecided(); err != nil {
+				return entropy.AsError(err).Hint
+			}
+			return ""
+		},
+		"Python": func(dir string) string {
+			cmd := exec.Command(python, "-B", "-c", `import sys
+from entropy_fabric import InvalidRequest, trees
+try: trees.Tree(sys.argv[1], True)
+except InvalidRequest as e: print(e.hint)`, dir)
+			cmd.Dir = "../../../clients/python"
+			out, err := cmd.Output()
+			if err != nil {
+				t.Fatal(err)
+			}
+			return string(out)
+		},
+	}
+	config := t.TempDir()
+	t.Setenv("XDG_CONFIG_HOME", config)
+	t.Setenv("HOME", config)
+	write(t, config, map[string]string{"git/ignore": ".env\n"})
+	for _, rules := range []string{"data/", "data/*", "data/\n*.csv", "*.csv\nplain"} {
+		for client, refusal := range refusals {
+			dir, want := t.TempDir(), []string{".entropyignore", ".gitignore", ".mypy_cache/.gitignore", "data/plain"}
+			write(t, dir, map[string]string{".git/HEAD": "", ".gitignore": "credentials.csv\n.venv\n*.out\n" + rules, ".venv/lib": "", "slurm-1.out": "",
+				".mypy_cache/.gitignore": "*\n!.gitignore", ".mypy_cache/x": ""})
+			if hint := refusal(dir); hint != "" {
+				t.Errorf("%s refuses caches: %s", client, hint)
+			}
+			write(t, dir, map[string]string{".env": "", "data/.env": "", "data/credentials.csv": "", "data/plain": ""})
+			for i := range 5 {
+				want = append(want, fmt.Sprintf("data/a b/%d.csv", i))
+				write(t, dir, map[string]string{want[len(want)-1]: ""})
+			}
+			_, lines, _ := strings.Cut(refusal(dir), "\n")
+			t.Logf("%s, %q:\n%s", client, rules, lines)
+			write(t, dir, map[string]string{ownIgnoreFile: strings.Replace(lines, staysPrefix+"*", "", 1)})
+			wantShipped(t, dir, want)
+			for other, refusal := range refusals {
+				if hint := refusal(dir); hint != "" {
+					t.Errorf("%s still refuses: %s", other, hint)
+				}
+			}
+		}
+	}
 }

@@ -32,15 +32,14 @@ func historyLines(pattern, local string) []string {
 	return lines
 }
 
-// surveyRepository describes a .git entry, of whose objects it counts at most limit.
+// surveyRepository describes a .git entry, of whose objects it counts at most limit. The kind is 0 if there is no history
+// to ship, as in a worktree or a submodule.
 func surveyRepository(local string, limit int) (OmissionKind, content) {
-	c := content{Files: 1}
-	switch info, err := os.Lstat(local); {
-	case err != nil || info.IsDir() && !exists(filepath.Join(local, "HEAD")):
+	if info, err := os.Lstat(local); err != nil || !info.IsDir() ||
+		!exists(filepath.Join(local, "HEAD")) || exists(filepath.Join(local, "objects", "info", "alternates")) {
 		return 0, content{}
-	case !info.IsDir() || exists(filepath.Join(local, "objects", "info", "alternates")):
-		return LinkedHistory, c
 	}
+	c := content{Files: 1}
 	_ = filepath.WalkDir(filepath.Join(local, "objects"), func(_ string, d fs.DirEntry, err error) error { // the size is an estimate
 		if c.More = c.Files > limit; c.More {
 			return fs.SkipAll

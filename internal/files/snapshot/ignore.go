@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -159,7 +160,11 @@ func hasRules(d fs.DirEntry) bool {
 // repository begins.
 func (rs rules) withDir(dir, base string) (_ rules, err error) {
 	if exclude := excludeFile(dir); exclude != "" {
-		rs, err = rs.onlyOwn().withFile(exclude, base)
+		rs = rs.onlyOwn()
+		if global, err := rs.withFile(globalIgnoreFile(dir), base); err == nil { // Git too goes on without an unreadable file
+			rs = global
+		}
+		rs, err = rs.withFile(exclude, base)
 	}
 	for i := 0; i < len(ignoreFiles) && err == nil; i++ {
 		rs, err = rs.withFile(filepath.Join(dir, ignoreFiles[i]), base)
@@ -186,6 +191,14 @@ func inheritedRules(dir string) (rs rules, prefix string, err error) {
 		rs = slices.DeleteFunc(rs, func(r rule) bool { return !r.negated && r.matchesAnyName(prefix, true) })
 	}
 	return rs, prefix, nil
+}
+
+// forInput returns those of a directory's inherited rules that still apply if it is an input. The user wants its data, whatever
+// the project around it leaves out, but may not know of its hidden files and keys.
+func (rs rules) forInput() rules {
+	return slices.DeleteFunc(rs, func(r rule) bool {
+		return r.own || !r.negated && !r.dotted && !keyName().MatchString(path.Base(r.text))
+	})
 }
 
 // parseRule parses one line of an ignore file. It returns false for comments, blank lines, and patterns that match nothing.

@@ -22,10 +22,10 @@ const (
 // checkpointName matches the directories from which a training program would try to resume, even if they are empty.
 var checkpointName = lazyregexp.New(`^(checkpoint|ckpt|(global_)?step|epoch|iter)?[-_=]?\d+$`)
 
-// addLayout handles an excluded entry for [Options.ShipKnown]. A directory that Git's rules exclude keeps its layout, without
+// addLayout handles an excluded entry for [Options.Here]. A directory that Git's rules exclude keeps its layout, without
 // files, because a program may save its results there without creating it.
 func (w *walker) addLayout(local, name string, d fs.DirEntry) {
-	if _, ignored := w.gitIgnored[name]; !ignored || !w.options.ShipKnown || !d.IsDir() {
+	if !w.gitIgnored[name] || !w.options.Here || !d.IsDir() {
 		return
 	}
 	if dir, _, _ := strings.Cut(name, "/"); w.belongsToTool(dir) {

@@ -30,7 +30,7 @@ func (s *Snapshot) LinesToShip(file string) []string {
 	needed := 0
 	for name, slash := file, ""; name != "."; name, slash = path.Dir(name), "/" {
 		lines = append(lines, "!/"+literal(name)+slash)
-		if _, ignored := s.gitIgnored[name]; ignored || s.overruled[name] {
+		if s.gitIgnored[name] || s.overruled[name] {
 			needed = len(lines)
 		}
 	}

@@ -33,22 +33,18 @@ type Options struct {
 	Links map[string]string
 	// CacheDir is where the hashes of unchanged files are cached; "" disables the cache.
 	CacheDir string
-	// ConfigDir is the value of XDG_CONFIG_HOME, where Git looks for the global ignore file.
-	ConfigDir string
 	// JobOutput lists the output files of the calling job, which are excluded from a project.
 	JobOutput []fs.FileInfo
 	// NoIgnoreFiles disables a project's .gitignore and .entropyignore files.
 	NoIgnoreFiles bool
 	// Omit holds the paths of files to exclude. A directory that contains only such files is excluded too.
 	Omit map[string]bool
-	// Fetched lists the files that came from earlier jobs, for a warning if they are ignored.
+	// Fetched lists the files that came from earlier jobs. Like those that Git tracks, they are included even if Git ignores them.
 	Fetched []string
-	// Edited reports whether a fetched file no longer has the job's content. It is required with ShipKnown and Fetched.
-	// Alone, it includes the files of ShipKnown, but not the empty directories.
+	// Edited reports whether a fetched file no longer has the job's content. It is required with Fetched.
 	Edited func(ctx context.Context, name string) bool
-	// ShipKnown includes the files that Git tracks or that were fetched, even if Git's rules ignore them. It also
-	// includes ignored directories as empty ones.
-	ShipKnown bool
+	// Here means that the copy stands in for the user's directory. It has the ignored directories as empty ones.
+	Here bool
 
 	limit int // overrides the maximum number of entries, for tests
 }
@@ -57,13 +53,10 @@ func (o *Options) maxEntries() int { return cmp.Or(o.limit, jobs.MaxTreeEntries)
 
 // Snapshot is the listing of a local directory, to be hashed and uploaded.
 type Snapshot struct {
-	Dir     string   // absolute
-	Notes   []string // warnings for the user
-	Ignored int      // files and directories that the ignore files exclude
-	// FirstIgnored names the first few ignored paths.
-	FirstIgnored []string
+	Dir   string   // absolute
+	Notes []string // warnings for the user
 	// Differences says how the copy differs from the directory, other than by [Snapshot.Omissions]. Without
-	// [Options.ShipKnown], they are among the notes.
+	// [Options.Here], they are among the notes.
 	Differences []string
 
 	omissions
@@ -94,7 +87,7 @@ func (s *Snapshot) notef(format string, args ...any) {
 
 // differf records a difference between the copy and the directory.
 func (w *walker) differf(format string, args ...any) {
-	if !w.options.ShipKnown {
+	if !w.options.Here {
 		w.notef(format, args...)
 	} else if len(w.Differences) < maxLiterals {
 		w.Differences = append(w.Differences, fmt.Sprintf(format, args...))
@@ -103,13 +96,14 @@ func (w *walker) differf(format string, args ...any) {
 	}
 }
 
-// Project lists a project directory. It omits ignored files, .git and installed environments.
+// Project lists a project directory. It omits ignored files, .git and installed environments. Call
+// [Snapshot.CheckDecided] before uploading it or an input.
 func Project(ctx context.Context, dir string, o Options) (*Snapshot, error) {
 	return list(ctx, dir, o, true)
 }
 
-// Input lists everything in an input directory. Symlinks to files, and symlinks that point outside the directory, are
-// replaced by their targets.
+// Input lists an input directory. It omits ignored files and .git. Symlinks to files, and symlinks that point outside the
+// directory, are replaced by their targets.
 func Input(ctx context.Context, dir string, o Options) (*Snapshot, error) {
 	return list(ctx, dir, o, false)
 }
@@ -137,12 +131,14 @@ func list(ctx context.Context, dir string, o Options, project bool) (*Snapshot, 
 	}
 	w := &walker{Snapshot: s, ctx: ctx, options: o, project: project, chosen: map[string]bool{}}
 	top := place{local: root, root: root}
-	if project && !o.NoIgnoreFiles {
+	if !o.NoIgnoreFiles {
 		w.omissions = newOmissions()
 		if top.rules, w.prefix, err = inheritedRules(root); err != nil {
 			return nil, err
 		}
-		w.global = globalRules(ctx, root, o.ConfigDir)
+		if !project {
+			top.rules = top.rules.forInput()
+		}
 	}
 	if err := w.walk(top); err != nil {
 		return nil, err

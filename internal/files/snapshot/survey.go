@@ -15,13 +15,14 @@ import (
 )
 
 var (
-	// litter matches the paths that tools create for themselves, and that no job's result depends on.
-	litter = lazyregexp.New(`(^|/)(__pycache__|\.[^/]*cache|node_modules|[^/]*\.(egg|dist)-info|(job|slurm)-[^/]*\.files|\.ipynb_checkpoints|\.idea|\.vscode|` +
-		`\.[nt]ox|\.Rproj\.user|\.Rhistory|\.DS_Store|Thumbs\.db|\.coverage|\.dvc/tmp|\.(git|entropy)ignore|[^/]*(\.py[co]|\.sw[op]|~))$`)
+	// litter matches the paths that tools create for themselves, and that no job's result depends on. The Python client has the same pattern.
+	litter = lazyregexp.New(`(^|/)((__pycache__|\.[^/]*cache|[^/]*\.(egg|dist)-info|(job|slurm)-[^/]*\.files|\.ipynb_checkpoints|\.idea|\.vscode|` +
+		`\.[nt]ox|\.pixi|\.hypothesis|\.Rproj\.user|\.dvc/tmp)(/|$)|` +
+		`(node_modules|\.venv|\.Rhistory|\.DS_Store|Thumbs\.db|\.coverage|\.(git|entropy)ignore|slurm-[^/]*\.out|[^/]*(\.py[co]|\.sw[op]|~))$)`)
 	// keyName matches the names of files that often hold credentials.
 	keyName = lazyregexp.New(`(?i)^(\.env(\..*)?|\.envrc|\.Renviron|\.netrc|\.npmrc|\.pypirc|id_(rsa|ecdsa|ed25519)|config\.local|kaggle\.json|` +
 		`.*service[_-]?account.*\.json|` +
-		`.*\.(env|pem|key|p12|pfx)|(.*[._-])?(secrets?|credentials?|token|passwords?)(\.(json|ya?ml|toml|txt|ini|cfg|py))?)$`)
+		`.*\.(env|pem|key|p12|pfx)|(.*[._-])?(secrets?|credentials?|token|passwords?)(\.(json|ya?ml|toml|txt|csv|ini|cfg|py))?)$`)
 )
 
 // exclusion is a file or directory that a rule excludes.
@@ -54,22 +55,21 @@ func (c *content) count(name string, size int64) {
 // survey looks into the paths that a project omits.
 type survey struct {
 	*Snapshot
-	left  int // files that may still be counted below the current path
-	found []*exclusion
+	shipped map[string]bool
+	left    int // files that may still be counted below the current path
+	found   []*exclusion
 }
 
 // exclusions returns what the project omits, with at most limit files counted for each omitted directory.
 func (s *Snapshot) exclusions(limit int) []*exclusion {
-	v := &survey{Snapshot: s, found: slices.Clone(s.decided)}
+	v := &survey{Snapshot: s, found: slices.Clone(s.decided), shipped: map[string]bool{}}
+	for i := 0; len(s.gitIgnored) > 0 && i < len(s.manifest.Entries); i++ {
+		v.shipped[s.manifest.Entries[i].Path] = true
+	}
 	for _, name := range slices.Sorted(maps.Keys(s.undecided)) {
 		if info, err := os.Lstat(filepath.Join(s.Dir, name)); err == nil {
 			v.left = limit
 			v.visit(name, fs.FileInfoToDirEntry(info), s.undecided[name], nil)
-		}
-	}
-	for _, name := range s.globallyIgnored {
-		if !litter().MatchString(name) {
-			v.found = append(v.found, s.shippedAnyway(name))
 		}
 	}
 	return v.found
@@ -80,7 +80,7 @@ func (v *survey) visit(name string, d fs.DirEntry, rs rules, parent *exclusion) 
 	local := filepath.Join(v.Dir, name)
 	x := &exclusion{path: name, dir: d.IsDir() || d.Type()&fs.ModeSymlink != 0 && isDir(local), rules: rs, parent: parent}
 	switch r := rs.match(v.prefix+name, x.dir); {
-	case !x.dir && v.known[name], tree.IsPartName(d.Name()): // it is shipped anyway, or never
+	case !x.dir && (v.known[name] || v.shipped[tree.DatabaseOf(name)]), tree.IsPartName(d.Name()): // it is shipped anyway, or never
 		return
 	case r != nil && r.own && !r.negated, rs.stays(v.prefix+name, x.dir || d.Name() == ".git"), !jobs.LocalPath(name), strings.Contains(name, "\r"),
 		litter().MatchString(name) && (r != nil && !r.negated || !x.dir), x.dir && IsEnvironment(local), v.isOwnOutput(d):
@@ -129,19 +129,4 @@ func (v *survey) isOwnOutput(d fs.DirEntry) bool {
 		info, err := d.Info()
 		return err == nil && os.SameFile(own, info)
 	})
-}
-
-// shippedAnyway describes a path that only the user's global ignore file excludes.
-func (s *Snapshot) shippedAnyway(name string) *exclusion {
-	x := &exclusion{path: name, kind: GloballyIgnored, by: "global"}
-	for i := range s.manifest.Entries {
-		switch e := &s.manifest.Entries[i]; {
-		case e.Path != name && !strings.HasPrefix(e.Path, name+"/"):
-		case e.Kind == tree.Dir:
-			x.dir = true
-		default:
-			x.count(e.Path, e.Size)
-		}
-	}
-	return x
 }

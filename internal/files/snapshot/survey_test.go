@@ -29,7 +29,7 @@ func dataProject(t *testing.T, ignoreFiles map[string]string, data ...string) st
 // shipData returns the files below data that a project ships, except ignore files, and its notes.
 func shipData(t *testing.T, dir string) (s *Snapshot, files []string, notes string) {
 	t.Helper()
-	s, err := Project(t.Context(), dir, Options{ShipKnown: true})
+	s, err := Project(t.Context(), dir, Options{Here: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +134,7 @@ func TestOmissionsNameOnlyWhatMatters(t *testing.T) {
 		files[fetched[i]] = "x"
 	}
 	write(t, dir, files)
-	s, err := Project(t.Context(), dir, Options{ShipKnown: true, Fetched: fetched, Edited: func(context.Context, string) bool { return false }})
+	s, err := Project(t.Context(), dir, Options{Here: true, Fetched: fetched, Edited: func(context.Context, string) bool { return false }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,8 +25,7 @@ type walker struct {
 	*Snapshot
 	ctx     context.Context
 	options Options
-	project bool  // false for an input directory, from which nothing is excluded
-	global  rules // from the user's global ignore file
+	project bool // false for an input directory
 
 	open    []string // real paths of the directories being listed, to detect cycles
 	outward []string // links that leave the project
@@ -66,7 +65,7 @@ func (w *walker) walk(at place) (err error) {
 			at.rules = at.rules.onlyOwn()
 		}
 	}
-	if w.project && !w.options.NoIgnoreFiles && slices.ContainsFunc(list, hasRules) {
+	if !w.options.NoIgnoreFiles && slices.ContainsFunc(list, hasRules) {
 		if at.rules, err = at.rules.withDir(at.local, w.prefix+at.path); err != nil {
 			return err
 		}
@@ -85,7 +84,7 @@ func (w *walker) visit(at *place, d fs.DirEntry) error {
 	if tree.IsPartName(d.Name()) {
 		return nil
 	}
-	if w.project && !w.isLogOfShipped(name) && w.excluded(at, local, name, d.IsDir() || isLink && isDir(local)) {
+	if !w.isLogOfShipped(name) && w.excluded(at, local, name, d.IsDir() || isLink && isDir(local)) {
 		if w.addLayout(local, name, d); d.Name() == "config" && path.Base(at.path) == ".git" {
 			w.addGitConfig(local, name)
 		}
@@ -159,11 +158,8 @@ func (w *walker) excluded(at *place, local, name string, dir bool) bool {
 	switch {
 	case byGit && w.overrule(at.rules, name, dir):
 	case byGit || byOwn:
-		if w.Ignored++; len(w.FirstIgnored) < 3 {
-			w.FirstIgnored = append(w.FirstIgnored, name)
-		}
 		if byGit {
-			w.gitIgnored[name] = at.rules
+			w.gitIgnored[name] = true
 		} else {
 			w.decided = append(w.decided, &exclusion{path: name, dir: dir})
 		}
@@ -181,15 +177,12 @@ func (w *walker) excluded(at *place, local, name string, dir bool) bool {
 	case strings.HasPrefix(base, slurm.LockPrefix):
 	case hidden:
 		w.hidden = append(w.hidden, name)
-	case dir && IsEnvironment(local):
-		if !w.options.ShipKnown { // --here looks for a recipe, and reports the outcome
+	case dir && w.project && IsEnvironment(local):
+		if !w.options.Here { // --here looks for a recipe, and reports the outcome
 			w.notef("%s is not shipped: an installed environment works only where it was built; use a setup to build it on the workers", name)
 		}
 		w.decided = append(w.decided, &exclusion{path: name, dir: dir})
 	default:
-		if r == nil {
-			w.checkGlobalRules(name, dir)
-		}
 		return false
 	}
 	return true
@@ -236,7 +229,7 @@ func (w *walker) addFile(local, name string) error {
 	case err != nil:
 		return err
 	case w.project && slices.ContainsFunc(slices.Concat(ownOutput(), w.options.JobOutput), func(own fs.FileInfo) bool { return os.SameFile(own, info) }):
-		if !w.options.ShipKnown { // a local run could not rely on it either
+		if !w.options.Here { // a local run could not rely on it either
 			w.notef("%s is not shipped: it is the output of this command or its job", name)
 		}
 	case info.Mode().IsRegular():

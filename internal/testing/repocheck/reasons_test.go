@@ -18,7 +18,7 @@ var foreignTexts = map[string][]string{
 	"actors/worker/device/nvidia.go":              {"not a valid field", "[GPU "},
 	"actors/worker/internal/jobenv/images.go":     {"no such container"},
 	"internal/files/snapshot/walk.go":             {"SQLite format"},
-	"clients/python/entropy_fabric/listing.py":    {"git-lfs"},
+	"clients/python/entropy_fabric/listing.py":    {"git-lfs", "SQLite format"},
 	"clients/python/entropy_fabric/nats.py":       {"permissions violation"},
 	"cluster/bus/fit.go":                          {"insufficient storage"},
 	"cluster/executor/link.go":                    {"permissions violation"},

@@ -9,15 +9,11 @@ import (
 	"strconv"
 	"strings"
 	"text/tabwriter"
-	"time"
 	"unicode"
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/host/terminal"
 )
-
-// timeout is how long a question waits for each line, so that a command whose user has walked away still runs.
-const timeout = 30 * time.Second
 
 // Item is one choice.
 type Item struct {
@@ -27,18 +23,17 @@ type Item struct {
 	Chosen       bool    // set by Ask
 }
 
-// Ask shows the items and marks those that the user chooses. It reports false after an empty line, the end of input or
-// the timeout. It does not ask if input is already waiting, which is meant for the job or the shell.
+// Ask shows the items and marks those that the user chooses. It reports false after an empty line or the end of input.
+// It does not ask if input is already waiting, which is meant for the job or the shell.
 func Ask(ctx context.Context, t terminal.Prompt, title string, items []*Item) (answered bool, _ error) {
 	if t.TypedAhead() {
 		return false, nil
 	}
 	show(t, title, items)
 	for {
-		fmt.Fprintf(t, "Type numbers, all or none. Enter, or %s of silence, skips the question: ", timeout)
-		limited, cancel := context.WithTimeout(ctx, timeout)
-		line, err := t.ReadLine(limited)
-		if cancel(); err != nil {
+		fmt.Fprint(t, "Type numbers, all or none: ")
+		line, err := t.ReadLine(ctx)
+		if err != nil {
 			fmt.Fprintln(t)
 		}
 		if err != nil || strings.TrimSpace(line) == "" {

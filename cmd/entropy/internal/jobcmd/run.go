@@ -27,12 +27,12 @@ shares the directory, it runs in a copy, and run fetches the files that it write
 account has never had a cluster, --here starts a private one. See docs/jobs/results.md.
 
 A copy lacks the files that Git ignores, the Git history and everything above the directory.
-If you type the command at a terminal, it asks once which of them to ship. In a script or
-on Windows, choose with lines in .entropyignore:
+It is refused until you have decided on the ignored files. If you type the command at a
+terminal, it asks once. Otherwise it prints the lines for .entropyignore, such as:
 
   !/data/            ship data/, although Git ignores it
-  # stays: /data/    do not ship it, and do not warn
-  # stays: /.git     the same for the Git history, and with ../ for the enclosing checkout
+  # stays: /data/    do not ship it
+  # stays: *         do not ship any other ignored file
 
 Add --project DIR to ship a directory above the current one. To ship the Git history, add
 the lines !/.git/ and /.git/*, and then !/.git/NAME for each of HEAD, index, objects, refs,

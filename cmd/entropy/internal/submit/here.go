@@ -166,7 +166,7 @@ func (h *hereJob) ship(ctx context.Context, why string, workers int) error {
 	}
 	s, err := h.list(ctx, o, why, h.start)
 	if err == nil {
-		err = h.ask(ctx, s)
+		err = h.decide(ctx, s)
 	}
 	if err != nil {
 		return err
@@ -176,7 +176,7 @@ func (h *hereJob) ship(ctx context.Context, why string, workers int) error {
 		return cli.Usagef("the project %s ignores the current directory, so the job cannot start there; add !/%s/ to its .entropyignore", h.Local, h.start)
 	}
 	h.adaptToTop()
-	h.differences = differencesOf(s, h.start, h.enclosing)
+	h.differences = differencesOf(s, h.enclosing)
 	if h.enclosing != "" && !h.canStartBelow() && hasConsent(h.App, h.cwd, h.enclosing) {
 		h.differf("a job with --input-from, or a directory as --input, ships only the current directory")
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"os"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,11 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/differs"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
-	"github.com/entropy-fabric/entropy/internal/format/human"
 )
-
-// maxGlanced is how many files are counted in an omitted directory if only its name is needed.
-const maxGlanced = 100
 
 // differences says how the copy for a --here job differs from the user's directory.
 type differences struct {
@@ -27,48 +22,16 @@ type differences struct {
 	forCommand []string
 }
 
-// differencesOf compares a listing with its directory. The command starts in its subdirectory start, which may be "".
-// enclosing is a checkout around the directory that the user has not decided on, or "".
-func differencesOf(s *snapshot.Snapshot, start, enclosing string) *differences {
+// differencesOf compares a listing with its directory. enclosing is a checkout around the directory that the user has not
+// decided on, or "".
+func differencesOf(s *snapshot.Snapshot, enclosing string) *differences {
 	dir, _ := filepath.EvalSymlinks(s.Dir) // the listing has resolved it too
 	d := &differences{Dir: WorkerPath(dir)}
-	var paths, histories []string
-	for _, o := range s.Omissions(maxGlanced, "") {
-		switch covered := slices.ContainsFunc(o.Needs, func(above *snapshot.Omission) bool { return above.Files > 0 && !slices.Contains(above.Needs, o) }); {
-		case o.Files == 0 || covered || o.Kind == snapshot.GloballyIgnored:
-		case o.Kind == snapshot.IgnoredFiles:
-			paths = append(paths, nameOf(o, start))
-		default:
-			histories = append(histories, nameOf(o, start))
-		}
-	}
-	var lacking []string
-	if len(paths) > 0 {
-		lacking = append(lacking, "the ignored "+human.Some(paths, 5))
-	}
-	if len(histories) > 0 {
-		lacking = append(lacking, human.Some(histories, 3))
-	}
 	if enclosing != "" {
-		lacking = append(lacking, "the rest of the Git checkout "+enclosing)
-	}
-	if len(lacking) > 0 {
-		d.common = append(d.common, "it lacks "+strings.Join(lacking, ", and ")+" (to choose what is shipped, see: entropy run --help)")
+		d.common = []string{"it lacks the rest of the Git checkout " + enclosing + " (to choose what is shipped, see: entropy run --help)"}
 	}
 	d.common = append(d.common, s.Differences...)
 	return d
-}
-
-// nameOf describes an omission to a user in the project's subdirectory start.
-func nameOf(o *snapshot.Omission, start string) string {
-	name := o.Name(func(name string) string { return seenFrom(start, name) })
-	switch {
-	case o.Kind != snapshot.GitHistory && o.Kind != snapshot.LinkedHistory:
-		return name
-	case o.Path == ".git":
-		return "the Git history"
-	}
-	return "the Git history of " + seenFrom(start, path.Dir(o.Path))
 }
 
 // seenFrom converts a path in the project to one that is relative to its subdirectory start. It keeps a final slash.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -35,25 +36,28 @@ type question struct {
 	all      []*snapshot.Omission
 }
 
-// ask lets the user of a typed command choose what else to ship, given the listing of the directory. It returns
-// errAnswered after it has saved an answer.
-func (h *hereJob) ask(ctx context.Context, s *snapshot.Snapshot) error {
+// decide refuses the listing of the directory if it has undecided paths. The user of a typed command is asked instead, and
+// decide returns errAnswered after it has saved the answer.
+func (h *hereJob) decide(ctx context.Context, s *snapshot.Snapshot) error {
+	refusal := s.CheckDecided()
 	if h.asked || !h.App.Typed() {
-		return nil
+		return refusal
 	}
 	h.asked = true
 	q := &question{hereJob: h, listed: s, of: map[*snapshot.Omission]*checklist.Item{}}
-	q.offerCheckout(ctx)
+	if q.offerCheckout(ctx); refusal == nil && q.checkout == nil { // the Git history alone is no reason to ask
+		return nil
+	}
 	if inner := PathBelow(q.listed.Dir, h.cwd); inner != "." {
 		q.inner = inner + "/"
 	}
 	q.offerOmissions()
 	if len(q.items) == 0 {
-		return nil
+		return refusal
 	}
 	answered, err := checklist.Ask(ctx, h.App.Terminal(), "entropy: the job runs in a copy of your directory. What else should be uploaded for it?", q.items)
 	if err != nil || !answered {
-		return err
+		return cmp.Or(err, refusal)
 	}
 	if err := q.save(); err != nil {
 		return fmt.Errorf("cannot save your answer: %w", err)
@@ -87,7 +91,7 @@ func (q *question) offerOmissions() {
 	slices.SortStableFunc(q.all, func(a, b *snapshot.Omission) int { return rank[a.Kind] - rank[b.Kind] })
 	offered := 0
 	for _, o := range q.all {
-		if o.Files > 0 && o.Kind != snapshot.LinkedHistory && (offered < maxOffered || o.Kind == snapshot.GitHistory) {
+		if o.Files > 0 && (offered < maxOffered || o.Kind == snapshot.GitHistory) {
 			q.of[o], offered = q.describe(o), offered+1
 		}
 	}
@@ -110,16 +114,16 @@ func (q *question) offerOmissions() {
 }
 
 func (q *question) describe(o *snapshot.Omission) *checklist.Item {
-	item := &checklist.Item{Name: nameOf(o, q.inner), Detail: sizeText(o.Files, o.Size, o.More), Risky: len(o.Keys) > 0}
+	item := &checklist.Item{Detail: sizeText(o.Files, o.Size, o.More), Risky: len(o.Keys) > 0}
+	item.Name = o.Name(func(name string) string { return seenFrom(q.inner, name) })
 	if target, err := os.Readlink(filepath.Join(q.listed.Dir, o.Path)); err == nil && o.Files == 1 {
 		item.Detail = "a link to " + target + "; a target outside the directory is uploaded only with --links ship"
 	}
-	switch o.Kind {
-	case snapshot.GitHistory:
-		item.Detail = human.Size(o.Size) + ", with all branches and stashes, but no remotes or hooks"
-	case snapshot.GloballyIgnored:
-		item.Detail += "; only your global Git rules ignore it, so it is uploaded if you do not answer"
-	default:
+	if o.Kind == snapshot.GitHistory {
+		item.Name, item.Detail = "the Git history", human.Size(o.Size)+", with all branches and stashes, but no remotes or hooks"
+		if o.Path != ".git" {
+			item.Name += " of " + seenFrom(q.inner, path.Dir(o.Path))
+		}
 	}
 	switch keys := o.Keys; {
 	case len(keys) == 1 && keys[0] == o.Path && o.Files == 1:

@@ -143,6 +143,9 @@ func gatherInput(ctx context.Context, path string) (Files, error) {
 func gatherDir(ctx context.Context, abs, name string) (files Files, err error) {
 	s, err := snapshot.Input(ctx, abs, snapshot.Options{CacheDir: snapshot.DefaultCacheDir()})
 	if err == nil {
+		err = s.CheckDecided()
+	}
+	if err == nil {
 		err = s.Hash(ctx)
 	}
 	if err != nil {

@@ -134,6 +134,9 @@ func (p *Placement) leaveToWorker() error {
 // Snapshot lists and hashes the directory, and prints a summary. Its argument why is that of Ship.
 func (p *Placement) Snapshot(ctx context.Context, o snapshot.Options, why string) (Files, error) {
 	s, err := p.list(ctx, o, why, "")
+	if err == nil {
+		err = s.CheckDecided()
+	}
 	if err != nil {
 		return nil, err
 	}

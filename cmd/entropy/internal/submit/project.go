@@ -57,6 +57,9 @@ func gatherProject(ctx context.Context, a *cli.App, dir string, links []string, 
 	}
 	s, err := snapshot.Project(ctx, dir, o)
 	if err == nil {
+		err = s.CheckDecided()
+	}
+	if err == nil {
 		DescribeProject(a, s)
 		err = s.Hash(ctx)
 	}
@@ -65,7 +68,7 @@ func gatherProject(ctx context.Context, a *cli.App, dir string, links []string, 
 	}
 	files := ProjectFiles(s)
 	if here {
-		files[0].differences = differencesOf(s, "", "")
+		files[0].differences = differencesOf(s, "")
 	}
 	return files, nil
 }
@@ -74,8 +77,8 @@ func gatherProject(ctx context.Context, a *cli.App, dir string, links []string, 
 func projectOptions(a *cli.App, dir string, links []string, here bool) (snapshot.Options, error) {
 	o := ProjectOptions(a, make(map[string]string))
 	o.Fetched, o.Omit = changes.Fetched(dir)
-	if here {
-		o.ShipKnown, o.Edited, o.Links[""] = true, changes.Edited(dir), snapshot.Keep
+	if o.Edited = changes.Edited(dir); here {
+		o.Here, o.Links[""] = true, snapshot.Keep
 	}
 	for _, choice := range links {
 		name := ""
@@ -92,7 +95,7 @@ func projectOptions(a *cli.App, dir string, links []string, here bool) (snapshot
 // ProjectOptions returns the options for listing a project's files. If this command runs inside a batch job, the
 // options exclude that job's output files, which differ between attempts.
 func ProjectOptions(a *cli.App, links map[string]string) snapshot.Options {
-	o := snapshot.Options{CacheDir: snapshot.DefaultCacheDir(), ConfigDir: a.Env("XDG_CONFIG_HOME"), Links: links}
+	o := snapshot.Options{CacheDir: snapshot.DefaultCacheDir(), Links: links}
 	if dir := a.Env("ENTROPY_BATCH"); dir != "" {
 		for _, link := range slurm.OutputLinks(dir) {
 			if info, err := os.Stat(link); err == nil {
@@ -110,14 +113,7 @@ func ProjectFiles(s *snapshot.Snapshot) Files {
 
 // DescribeProject tells the user what a project contains, and warns if it is large.
 func DescribeProject(a *cli.App, s *snapshot.Snapshot) {
-	ignored := ""
-	if s.Ignored > 0 {
-		ignored = "; " + human.Count(s.Ignored, "path") + " ignored: " + cli.Printable(strings.Join(s.FirstIgnored, ", "))
-	}
-	if s.Ignored > len(s.FirstIgnored) {
-		ignored += ", …"
-	}
-	a.Notef("project %s: %s%s", cli.Printable(s.Dir), contentsOf(s), ignored)
+	a.Notef("project %s: %s", cli.Printable(s.Dir), contentsOf(s))
 	warnOfContents(a, s)
 }
 
