@@ -11,28 +11,41 @@ import (
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
-// hideChanges hides the hashes of a job's changes from all who may not fetch them. With such a hash, an operator
-// could submit the changes as a project, and a worker could download them.
+// hideChanges hides the hashes of a job's project and changes from all who may not fetch them. With such a hash, a
+// colleague or an operator could run a job of their own in those files, and a worker could download them.
 func hideChanges(ctx context.Context, records rights.Records, j *entropy.Job) *entropy.Job {
-	who := core.PrincipalFrom(ctx)
 	if j != nil && j.Spec.Batch != nil && ctx.Value(oldClientKey{}) != nil { // it would fetch nothing, and succeed
-		return withDeliveries(j, func(d *jobs.FileDelivery) {
+		j = withDeliveries(j, func(d *jobs.FileDelivery) {
 			if d.Changes != nil && !d.Recovered {
 				d.Problem = "this client cannot fetch its files; upgrade the client"
 			}
 		})
 	}
-	if j == nil || redact.SeesAll(who) || rights.SharedWith(who, j) || j.Spec.Batch != nil || len(j.Deliveries()) == 0 {
+	if j == nil || j.Spec.Project == nil && len(j.Edits)+len(j.Deliveries()) == 0 || rights.SeesFiles(ctx, records, core.PrincipalFrom(ctx), j) {
 		return j
 	}
-	if own, _ := rights.Owns(ctx, records, who, j); own {
-		return j
-	}
-	return withDeliveries(j, func(d *jobs.FileDelivery) {
-		if d.Changes != nil {
+	c := withDeliveries(j, func(d *jobs.FileDelivery) {
+		if d.Changes != nil && j.Spec.Batch == nil { // a batch job's changes are as open as its artifacts
 			d.Changes = &entropy.Tree{SHA256: redact.Hidden, Files: d.Changes.Files, Size: d.Changes.Size}
 		}
 	})
+	hideProject(&c.Spec)
+	if c.Submitted != nil {
+		c.Submitted, c.Edits = new(*c.Submitted), slices.Clone(c.Edits)
+		hideProject(c.Submitted)
+		for i := range c.Edits {
+			hideProject(&c.Edits[i].Change.Set)
+		}
+	}
+	return c
+}
+
+// hideProject replaces a spec's project with a copy that lacks its hash.
+func hideProject(spec *entropy.JobSpec) {
+	if spec.Project != nil {
+		spec.Project = new(*spec.Project)
+		spec.Project.SHA256 = redact.Hidden
+	}
 }
 
 // oldClientKey marks the context of a request from a client that states no level.

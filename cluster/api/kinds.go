@@ -32,6 +32,7 @@ func (s *Server) listKinds(w *response, r *http.Request) error {
 	for i := range list {
 		if k := &list[i]; !redact.SeesAll(who) && !rights.Is(who, k.Owner, k.OwnedSince) {
 			k.Spec.Env = hide(k.Spec.Env)
+			hideProject(&k.Spec)
 		}
 	}
 	return w.result(map[string]any{"kinds": list}, err)

@@ -66,6 +66,7 @@ func (s *Server) shownAll(ctx context.Context, jobs []*entropy.Job) []*entropy.J
 func shownSchedule(ctx context.Context, x entropy.ScheduleInfo) entropy.ScheduleInfo {
 	if who := core.PrincipalFrom(ctx); !redact.SeesAll(who) && !rights.Is(who, x.Author().Principal, x.Author().At) {
 		x.Job.Env = hide(x.Job.Env)
+		hideProject(&x.Job)
 		x.Action, _ = redact.Requests(x.Action)
 	}
 	return x

@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/schedules"
+	"github.com/entropy-fabric/entropy/internal/format/redact"
 )
 
 // Records reads the jobs and schedules from which a job got its environment variables.
@@ -68,6 +69,15 @@ func Owns(ctx context.Context, records Records, who core.Principal, j *entropy.J
 // SharedWith reports whether a job's owner has opened its files to the caller, who must be a user of its tenant.
 func SharedWith(who core.Principal, j *entropy.Job) bool {
 	return j.Shared && who.Role == core.RolePerson && who.Tenant == j.TenantName()
+}
+
+// SeesFiles reports whether the caller may read a job's project and changes, or run their own code with them.
+func SeesFiles(ctx context.Context, records Records, who core.Principal, j *entropy.Job) bool {
+	if redact.SeesAll(who) || SharedWith(who, j) {
+		return true
+	}
+	own, _ := Owns(ctx, records, who, j)
+	return own
 }
 
 // Submitted returns the record whose CreatedAt is the time at which j was submitted. That is usually j itself. Large

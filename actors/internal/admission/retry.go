@@ -112,7 +112,7 @@ func changesCode(c *entropy.RetryChanges) bool {
 	return c != nil && (c.Setup != nil || c.Project != nil || len(c.Env) > 0 || editsCode(c.Edit))
 }
 
-// checkChangedCode refuses to run the caller's code with variables or secrets that the caller
+// checkChangedCode refuses to run the caller's code with variables, secrets or files that the caller
 // could not put into a new job.
 func (r *Request) checkChangedCode(ctx context.Context, x Retry) error {
 	var hidden []string
@@ -131,10 +131,15 @@ func (r *Request) checkChangedCode(ctx context.Context, x Retry) error {
 	if err := rights.HiddenError(slices.DeleteFunc(hidden, func(name string) bool { _, given := x.Changes.Env[name]; return given })); err != nil {
 		return err
 	}
-	if err := rights.NoneHidden(x.Changes.Env); err != nil || x.Array == nil {
+	if err := rights.NoneHidden(x.Changes.Env); err != nil {
 		return err
 	}
-	return r.checkInheritedCode(x)
+	err := r.checkInheritedCode(x)
+	if err == nil && x.Spec.Project != nil && x.Changes.Project == nil && !rights.SeesFiles(ctx, &r.records, r.who, x.Old) {
+		return entropy.Errorf(entropy.CodeForbidden, "permission denied: the project of job %s is private to its owner", x.Old.ID).
+			WithHint("give your own with --project, or ask its owner to run: entropy share %s", x.Old.ID)
+	}
+	return err
 }
 
 // codeFields are the changeable fields of a spec that determine what a job runs.
@@ -143,7 +148,7 @@ var codeFields = []string{"command", "image", "cwd", "payload", "env", "secrets"
 // checkInheritedCode keeps the caller from unknowingly running another user's code with their own account and variables.
 // A retry inherits what that user changed in earlier retries and edits of a member, although the array does not show it.
 func (r *Request) checkInheritedCode(x Retry) (err error) {
-	if x.Old.Spec.RetryOf == "" && len(x.Old.Edits) == 0 || rights.Is(r.who, x.Old.Principal, x.Old.CreatedAt) {
+	if x.Array == nil || x.Old.Spec.RetryOf == "" && len(x.Old.Edits) == 0 || rights.Is(r.who, x.Old.Principal, x.Old.CreatedAt) {
 		return nil
 	}
 	expected := x.Array.Spec.FillFor(x.Spec)

@@ -33,13 +33,13 @@ type exportRule struct {
 }
 
 // exports holds the rules by entity kind. A job's environment may contain secrets, and its spec hash would let an
-// attacker confirm a guess at them. The hash of its changes gives access to them.
+// attacker confirm a guess at them. The hash of its project or changes gives access to those files.
 var exports = map[string]exportRule{
 	entropy.KindJob: {drop: []string{"spec_hash", "mail.body", "mail.key", "mail.key_sum", "mail.turn",
-		"actor.claims", "actor.checksum", "delivery.changes.tree"},
+		"actor.claims", "actor.checksum", "delivery.changes.tree", "spec.project.tree"},
 		mask: []string{"spec.env"}},
-	jobs.KindArray:         {drop: []string{"spec_hash"}, mask: []string{"spec.env"}},
-	schedules.KindSchedule: {mask: []string{"spec.job.env"}, requests: true},
+	jobs.KindArray:         {drop: []string{"spec_hash", "spec.project.tree"}, mask: []string{"spec.env"}},
+	schedules.KindSchedule: {drop: []string{"spec.job.project.tree"}, mask: []string{"spec.job.env"}, requests: true},
 	core.KindWorker:        {drop: []string{"registration.key_hash", "registration.nonce"}},
 	core.KindToken: {keep: []string{"id", "role", "note", "created_at", "created_by", "expires_at",
 		"max_uses", "worker", "reason", "principal", "name", "commands", "old_until", "level", "tenant"}},
@@ -52,7 +52,7 @@ var exports = map[string]exportRule{
 	auth.KindKeyring:       {keep: []string{"keyring", "principal", "behind"}},
 	auth.KindAuthority:     {},
 	service.KindFailover:   {},
-	jobs.KindActorKind:     {mask: []string{"spec.env"}},
+	jobs.KindActorKind:     {drop: []string{"spec.project.tree"}, mask: []string{"spec.env"}},
 	jobs.KindAccount:       {},
 }
 

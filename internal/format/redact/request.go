@@ -11,7 +11,7 @@ import (
 
 const submitJob = "submit_job"
 
-// Requests hides the environment variables of every submit_job request in a JSON text, and the body of every send_actor
+// Requests hides the variables and the project of every submit_job request in a JSON text, and the body of every send_actor
 // request, at any depth: one may be inside a for_each, an on_failure or a schedule. It reports whether it
 // found such a request, and otherwise returns the text unchanged.
 func Requests(text json.RawMessage) (json.RawMessage, bool) { return requests(text, namesKind) }
@@ -26,6 +26,7 @@ func requests(text json.RawMessage, isSend func(args map[string]any) bool) (json
 			switch command {
 			case submitJob:
 				found = hideAt(request, "args", "spec", "env") || found
+				found = hideAt(request, "args", "spec", "project", "tree") || found
 			case sendactor.Command:
 				found = hideBody(request, isSend) || found
 			}

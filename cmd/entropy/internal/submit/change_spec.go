@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/format/redact"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 )
 
@@ -114,7 +115,16 @@ func changed(ctx context.Context, a *cli.App, f *Flags, old *entropy.Job, argv [
 			return sub, nil, err
 		}
 	}
-	return sub, files, cmp.Or(moveBelow(&sub.Spec, f.start), sub.Spec.Validate())
+	return sub, files, cmp.Or(checkOwnProject(&sub.Spec), moveBelow(&sub.Spec, f.start), sub.Spec.Validate())
+}
+
+// checkOwnProject explains why a spec that was copied from another user's job or schedule is invalid.
+func checkOwnProject(spec *entropy.JobSpec) error {
+	if spec.Project == nil || spec.Project.SHA256 != redact.Hidden {
+		return nil
+	}
+	return entropy.Errorf(entropy.CodeForbidden, "permission denied: the project is private to its owner").
+		WithHint("give your own with --project or --here; the owner of a job can open its files with entropy share")
 }
 
 // inherit fills in the settings of the old job that the given flags depend on.
