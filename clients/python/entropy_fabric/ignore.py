@@ -13,6 +13,12 @@ from . import _checkout
 _OWN_FILE = ".entropyignore"
 IGNORE_FILES = (".gitignore", _OWN_FILE)
 STAYS, LIFTS = "# stays: ", "# lifts: "
+# The names of files that often hold credentials.
+KEY_NAME = re.compile(
+    r"(?i)^(\.env(\..*)?|\.envrc|\.Renviron|\.netrc|\.npmrc|\.pypirc|id_(rsa|ecdsa|ed25519)|config\.local|kaggle\.json|"
+    r".*service[_-]?account.*\.json|"
+    r".*\.(env|pem|key|p12|pfx)|(.*[._-])?(secrets?|credentials?|token|passwords?)(\.(json|ya?ml|toml|txt|csv|ini|cfg|py))?)$"
+)
 
 
 class Rule(NamedTuple):
@@ -41,10 +47,14 @@ def _matching(rules: list[Rule], path: str, is_directory: bool) -> list[Rule]:
 
 
 def match(rules: list[Rule], path: str, is_directory: bool) -> Rule | None:
-    """Returns the rule that decides about a path."""
+    """Returns the rule that decides about a path. A line such as !/data/** does not count for a
+    hidden file or a key, which the user must name to ship it."""
     found = _matching(rules, path, is_directory)
     if not found:
         return None
+    name = path.rpartition("/")[2]
+    if name.startswith(".") or KEY_NAME.match(name):
+        found = [rule for rule in found if not (rule.own and rule.negated and _matches_any_name(rule, path, is_directory))]
     git = [rule for rule in found if not rule.own]
     own = [r for r in found if r.own and not r.stays and (not r.lifts or all(other.negated or other.text in r.lifts for other in git))]
     return next(reversed(own or git), None)
@@ -63,13 +73,6 @@ def stays(rules: list[Rule], path: str, is_directory: bool) -> bool:
 def _matches_any_name(rule: Rule, path: str, is_directory: bool) -> bool:
     """Reports whether a rule would match a path whatever its last element is, as data/* does."""
     return match([rule], path[: path.rfind("/") + 1] + "\0" * 16, is_directory) is not None  # only a wildcard matches this name
-
-
-def _match_by_name(rules: list[Rule], path: str, is_directory: bool) -> Rule | None:
-    """Is like match, but skips the rules that match any name."""
-    while (rule := match(rules, path, is_directory)) and _matches_any_name(rule, path, is_directory):
-        rules = [other for other in rules if other is not rule]
-    return rule
 
 
 def in_directory(rules: list[Rule], directory: str, base: str) -> list[Rule]:

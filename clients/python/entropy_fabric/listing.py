@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 import logging
 import os
 import posixpath
@@ -14,7 +13,7 @@ from typing import NamedTuple, Union
 from . import ignore
 from .content import _stat
 from .errors import InvalidRequest
-from .omissions import DATABASE_LOG, KEY_NAME, MAX_ENTRIES, UNFINISHED_DOWNLOAD, Omissions, is_environment, some
+from .omissions import DATABASE_LOG, MAX_ENTRIES, UNFINISHED_DOWNLOAD, Omissions, is_environment, some
 
 log = logging.getLogger("entropy_fabric")
 
@@ -67,18 +66,6 @@ def _empty_submodules(entries: list[Entry]) -> list[str]:
     return empty
 
 
-@functools.lru_cache(maxsize=128)
-def _note_exposed(project: str, line: str, names: str) -> None:
-    """The cache keeps a loop of submissions from repeating the note."""
-    log.warning(
-        "project %s: the line %s in .entropyignore also uploads paths that other rules exclude, such as %s; "
-        "remove that line or narrow it to what the job needs, and change any credentials in those paths",
-        project,
-        line,
-        names,
-    )
-
-
 def _holds_fetched_copies(local: str, name: str) -> bool:
     """Reports whether an entry is a job-NUMBER.files directory that a fetch made."""
     if not re.fullmatch(r"job-[^/]*\.files", name):
@@ -102,8 +89,6 @@ class Listing:
         self._links = {"": links} if isinstance(links, str) else {posixpath.normpath(k) if k else "": v for k, v in (links or {}).items()}
         self._undecided: list[str] = []
         self._hidden: list[str] = []
-        self._exposed: list[str] = []  # what a line such as !/data/** ships although it is excluded by name
-        self._exposing = ""  # the first such line
         self._home = os.path.realpath(os.path.expanduser("~"))
         if set(self._links.values()) - {"ship", "keep"}:
             raise _invalid(f"invalid choice for links: {links!r}", 'use "ship", "keep" or {path: choice}')
@@ -111,7 +96,7 @@ class Listing:
         try:
             rules, self._prefix = ignore.inherited(self._root)
             if not project:  # the user wants its data, whatever the project around it leaves out
-                rules = [r for r in rules if not r.own and (r.negated or r.dotted or KEY_NAME.match(posixpath.basename(r.text)))]
+                rules = [r for r in rules if not r.own and (r.negated or r.dotted or ignore.KEY_NAME.match(posixpath.basename(r.text)))]
             self.omissions = Omissions(self._root, self._prefix, project)
             self._walk(_Place(self._root, "", rules, self._root, "", ()))
             pointers = [e.path for e in self.entries if project and _is_lfs_pointer(e)]
@@ -121,9 +106,6 @@ class Listing:
         if self._hidden:
             log.warning("the hidden entries of your home directory are not shipped: %s; to ship one, add !PATH to .entropyignore",
                         some(self._hidden))
-        if self._exposed:
-            hidden_first = sorted(self._exposed, key=lambda name: not posixpath.basename(name).startswith("."))
-            _note_exposed(self.local, self._exposing, some(hidden_first))
         if submodules:
             log.warning("uninitialized submodules are shipped empty: %s; run git submodule update --init --recursive if the job needs them",
                         some(submodules))
@@ -179,7 +161,7 @@ class Listing:
             return False
         is_directory = os.path.isdir(d.path) if d.is_symlink() else d.is_dir()
         rule = ignore.match(at.rules, self._prefix + name, is_directory)
-        hidden = at.local == self._home and d.name.startswith(".")  # such as .ssh, which a line like !*/ must not ship
+        hidden = at.local == self._home and d.name.startswith(".")  # such as .ssh
         if rule and rule.own and not rule.negated:
             self.omissions.decided.append(name)
             return True
@@ -187,7 +169,6 @@ class Listing:
             if not self.omissions.overrule(at.rules, name, is_directory):
                 return True
         elif rule and rule.own and (rule.dotted or not hidden):  # only an .entropyignore can bring back .git or an environment
-            self._check_exposure(at.rules, rule, name, is_directory)
             return False
         if hidden:
             self._hidden.append(name)
@@ -198,16 +179,6 @@ class Listing:
             )
             return True
         return d.name == ".git" or (self.project and _holds_fetched_copies(d.path, name))
-
-    def _check_exposure(self, rules: list[ignore.Rule], rule: ignore.Rule, name: str, is_directory: bool) -> None:
-        """Records a path that a rule of an .entropyignore ships without naming it."""
-        path = self._prefix + name
-        if (self._exposed and name.startswith(self._exposed[-1] + "/")) or not ignore._matches_any_name(rule, path, is_directory):
-            return
-        by_name = ignore._match_by_name(rules, path, is_directory)
-        if not by_name.negated if by_name else posixpath.basename(name) == ".git":
-            self._exposed.append(name)
-            self._exposing = self._exposing or rule.text
 
     def _add_file(self, local: str, name: str) -> None:
         info = _stat(local)

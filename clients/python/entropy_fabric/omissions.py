@@ -20,12 +20,6 @@ _LITTER = re.compile(
     r"\.[nt]ox|\.pixi|\.hypothesis|\.Rproj\.user|\.dvc/tmp)(/|$)|"
     r"(node_modules|\.venv|\.Rhistory|\.DS_Store|Thumbs\.db|\.coverage|\.(git|entropy)ignore|slurm-[^/]*\.out|[^/]*(\.py[co]|\.sw[op]|~))$)"
 )
-# The names of files that often hold credentials.
-KEY_NAME = re.compile(
-    r"(?i)^(\.env(\..*)?|\.envrc|\.Renviron|\.netrc|\.npmrc|\.pypirc|id_(rsa|ecdsa|ed25519)|config\.local|kaggle\.json|"
-    r".*service[_-]?account.*\.json|"
-    r".*\.(env|pem|key|p12|pfx)|(.*[._-])?(secrets?|credentials?|token|passwords?)(\.(json|ya?ml|toml|txt|csv|ini|cfg|py))?)$"
-)
 _NO_RESULT = re.compile(r"^slurm-[^/]*\.out$|^(job|slurm)-[^/]*\.files/|(^|/)(__pycache__|\.[^/]*cache)/")
 UNFINISHED_DOWNLOAD = re.compile(r"\.part-[0-9a-f]{64}")
 DATABASE_LOG = re.compile(r"(.+)(-wal|-journal|\.wal|-shm)")
@@ -126,7 +120,7 @@ class Omissions:
         lines: list[str] = []
         too_wide = set(map(_wildcard, self.decided))
         for (wildcard, excluders), names in groups.items():
-            keys = [name for name in names if KEY_NAME.match(posixpath.basename(name))]
+            keys = [name for name in names if ignore.KEY_NAME.match(posixpath.basename(name))]
             if len(names) > _MAX_LITERALS and not keys and wildcard not in too_wide:
                 lines += [*(ignore.LIFTS + text for text in excluders), "!/" + wildcard]
             else:

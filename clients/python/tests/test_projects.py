@@ -163,16 +163,8 @@ class TestProjects(unittest.TestCase):
                 "wanted/pyvenv.cfg": "",
             }
         )
-        with self.assertLogs("entropy_fabric", "WARNING"):
-            job = client.submit(["find", ".", "-type", "f"], project=self.project)
+        job = client.submit(["find", ".", "-type", "f"], project=self.project)
         self.assertEqual(sorted(job.result(PATIENCE).split()), ["./data/set", "./wanted/pyvenv.cfg"])
-
-    def test_a_wildcard_that_ships_secrets_gets_a_warning(self) -> None:
-        self.write({".entropyignore": "!/data/\n!/data/**\n", ".gitignore": "data/\n.env\n"})
-        self.write({"data/a.csv": "", "data/.env": "", "data/set/.git/config": ""})
-        with self.assertLogs("entropy_fabric", "WARNING") as logs:
-            client.submit(["true"], project=self.project).wait(PATIENCE)
-        self.assertRegex(logs.output[0], r"the line !/data/\*\* .* such as data/.env, data/set/.git;")
 
     def test_an_edit_that_only_open_reveals_is_shipped(self) -> None:
         self.write({"job.sh": "echo old"})

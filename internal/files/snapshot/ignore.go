@@ -47,9 +47,18 @@ type rule struct {
 // later rule overrides an earlier one. Their paths are relative to the top of the Git checkout.
 type rules []rule
 
-// match returns the highest-precedence rule that matches a path, or nil.
-func (rs rules) match(path string, dir bool) *rule {
-	return rs.matchExcept(path, dir, func(r *rule) bool { return r.remark })
+// match returns the highest-precedence rule that matches a path, or nil. A line such as !/data/** does not count for a
+// hidden file or a key, which the user must name to ship it.
+func (rs rules) match(name string, dir bool) *rule {
+	return rs.matchExcept(name, dir, func(r *rule) bool {
+		return r.remark || r.own && r.negated && r.matchesAnyName(name, dir) && isPrivate(name)
+	})
+}
+
+// isPrivate reports whether a path's last element is hidden or suggests credentials.
+func isPrivate(name string) bool {
+	base := path.Base(name)
+	return strings.HasPrefix(base, ".") || keyName().MatchString(base)
 }
 
 // stays reports whether the user has chosen not to ship a path.
@@ -102,7 +111,9 @@ func (rs rules) excluders(path string, dir bool) (texts []string) {
 func (r *rule) id() string { return r.base + "\n" + r.text }
 
 // matches reports whether r matches a path.
-func (r *rule) matches(path string, dir bool) bool { return rules{*r}.match(path, dir) != nil }
+func (r *rule) matches(path string, dir bool) bool {
+	return rules{*r}.matchExcept(path, dir, func(r *rule) bool { return r.remark }) != nil
+}
 
 // anyName is a name that only a wildcard matches.
 var anyName = strings.Repeat("\x00", 16)

@@ -147,7 +147,6 @@ func list(ctx context.Context, dir string, o Options, project bool) (*Snapshot, 
 	w.noteEmptySubmodules()
 	err = w.checkLinks()
 	w.noteOmissions()
-	w.noteExposures()
 	return w.Snapshot, err
 }
 

@@ -165,17 +165,16 @@ func TestAddLines(t *testing.T) {
 	}
 }
 
-func TestWarnsOfWildcardThatShipsSecrets(t *testing.T) {
-	for own, want := range map[string]string{
-		"!/data/\n!/data/**":                       "the line !/data/** in .entropyignore also uploads paths that other rules exclude, such as data/.env, data/set/.git, data/a.pem;",
-		"!data/\n!data/*":                          "such as data/.env, data/a.pem;",
-		"!/data/\n!/data/**\n.env\n.git\n*.pem":    "",
-		"!/data/\n!.env\n!.git\n!*.pem\n!/data/**": "",
-		"!/data/": "",
+func TestWildcardShipsNoSecrets(t *testing.T) {
+	for own, want := range map[string][]string{
+		"!/data/\n!/data/**":        {".entropyignore", ".gitignore", "data/a.csv"},
+		"!data/\n!data/*":           {".entropyignore", ".gitignore", "data/a.csv"},
+		"!/data/\n!*.pem\n!/data/*": {".entropyignore", ".gitignore", "data/a.csv", "data/a.pem"},
 	} {
-		dir := dataProject(t, map[string]string{".gitignore": "data/\ndata/*", ownIgnoreFile: own}, "data/a.csv", "data/a.pem", "data/b.pem")
-		if _, _, notes := shipData(t, dir); !strings.Contains(notes, want) || strings.Contains(notes, "warning") != (want != "") {
-			t.Errorf("%q: %s", own, notes)
+		dir := dataProject(t, map[string]string{".gitignore": "data/\ndata/*", ownIgnoreFile: own}, "data/a.csv", "data/a.pem")
+		wantShipped(t, dir, want)
+		if s, _, _ := shipData(t, dir); !strings.Contains(fmt.Sprint(s.CheckDecided()), "data/.env") {
+			t.Errorf("%q: %v", own, s.CheckDecided())
 		}
 	}
 }

@@ -32,7 +32,6 @@ type walker struct {
 	inner   []string // paths of the links that stay inside
 	chosen  map[string]bool
 	omitted int // see Options.Omit
-	exposed exposures
 
 	lastTool struct { // see belongsToTool
 		name string
@@ -148,7 +147,7 @@ func isDir(local string) bool {
 // counts as a directory, because a rule such as "data/" is meant to exclude a linked data set too. Installed Python
 // environments, .git and the hidden entries of the home directory are excluded unless an .entropyignore re-includes them.
 func (w *walker) excluded(at *place, local, name string, dir bool) bool {
-	hidden := at.local == w.home && strings.HasPrefix(path.Base(name), ".") // such as .ssh, which a line like !*/ must not ship
+	hidden := at.local == w.home && strings.HasPrefix(path.Base(name), ".") // such as .ssh
 	r := at.rules.match(w.prefix+name, dir)
 	byOwn := r != nil && !r.negated && r.own
 	byGit := !byOwn && (r != nil && !r.negated || w.overruled[path.Dir(name)])
@@ -166,7 +165,6 @@ func (w *walker) excluded(at *place, local, name string, dir bool) bool {
 		return true
 	case r != nil && r.own && (r.dotted || !hidden):
 		w.approve(at.rules, name, dir)
-		w.checkExposure(at.rules, r, name, dir)
 		return false
 	}
 	switch base := path.Base(name); {
