@@ -212,7 +212,7 @@ func dialTLSFirst(t *testing.T, b *Bus, options ...nats.Option) *nats.Conn {
 	o, err := b.embedded.options()
 	must(t, err)
 	o.Port, o.StoreDir, o.TLSHandshakeFirstFallback = server.RANDOM_PORT, t.TempDir(), time.Hour
-	nc, err := nats.Connect(startServer(t, o).ClientURL(), append(options, nats.TLSHandshakeFirst(), nats.Timeout(time.Minute))...)
+	nc, err := nats.Connect(startServer(t, o).ClientURL(), append(options, nats.TLSHandshakeFirst(), patient)...)
 	must(t, err)
 	t.Cleanup(nc.Close)
 	return nc

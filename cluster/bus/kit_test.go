@@ -84,10 +84,13 @@ func start(t testing.TB, cfg Config) *Bus {
 
 const loopback = "127.0.0.1:0"
 
+// patient replaces the two seconds that a client waits for its connection, which a busy machine can exceed.
+var patient = nats.Timeout(time.Minute)
+
 // dial connects to the bus with a user's name and password.
 func dial(t testing.TB, b *Bus, name, password string, options ...nats.Option) (*nats.Conn, error) {
 	t.Helper()
-	options = append([]nats.Option{nats.UserInfo(name, password), nats.CustomInboxPrefix(Inbox(name)), nats.MaxReconnects(0)}, options...)
+	options = append([]nats.Option{patient, nats.UserInfo(name, password), nats.CustomInboxPrefix(Inbox(name)), nats.MaxReconnects(0)}, options...)
 	nc, err := nats.Connect("nats://"+b.Addr().String(), options...)
 	if err == nil {
 		t.Cleanup(nc.Close)

@@ -14,7 +14,7 @@ import (
 func visit(t *testing.T, b *Bus, users *directory, name string, role Role) *nats.Conn {
 	t.Helper()
 	users.set(Credential{Name: name, Role: role, PasswordHash: HashPassword(name)})
-	nc, err := nats.Connect("nats://"+b.Addr().String(), nats.UserInfo(name, name), quiet)
+	nc, err := nats.Connect("nats://"+b.Addr().String(), patient, nats.UserInfo(name, name), quiet)
 	must(t, err)
 	t.Cleanup(nc.Close)
 	return nc

@@ -192,7 +192,7 @@ func TestExecutorTakesItsOrders(t *testing.T) {
 	must(t, b.EnsureCommand(ctx, "restart"))
 	must(t, b.EnsureCommand(ctx, "drain"))
 	must(t, b.PublishMessage(ctx, Message{Subject: "actions.requested.restart", ID: "o1", Data: []byte("order"), TTL: time.Minute}))
-	nc, err := nats.Connect("nats://"+b.Addr().String(), nats.Nkey(public, key.Sign), nats.CustomInboxPrefix(Inbox("ex1")))
+	nc, err := nats.Connect("nats://"+b.Addr().String(), patient, nats.Nkey(public, key.Sign), nats.CustomInboxPrefix(Inbox("ex1")))
 	must(t, err)
 	t.Cleanup(nc.Close)
 	js, err := jetstream.New(nc)
@@ -248,7 +248,7 @@ func TestWhoIsLetIn(t *testing.T) {
 		"a key that nobody knows":   {nkeyOf(t, other)},
 		"the hash for the password": {nats.UserInfo("ok", HashPassword("secret"))},
 	} {
-		nc, err := nats.Connect(url, options...)
+		nc, err := nats.Connect(url, append(options, patient)...)
 		if !errors.Is(err, nats.ErrAuthorization) {
 			t.Errorf("%s: %v", what, err)
 		}
@@ -257,7 +257,7 @@ func TestWhoIsLetIn(t *testing.T) {
 		}
 	}
 	mustDial(t, b, "ok", "secret")
-	nc, err := nats.Connect(url, nats.Nkey(public, key.Sign))
+	nc, err := nats.Connect(url, patient, nats.Nkey(public, key.Sign))
 	must(t, err)
 	nc.Close()
 }
@@ -287,7 +287,7 @@ func TestRevoke(t *testing.T) {
 	onClose := nats.ClosedHandler(func(nc *nats.Conn) { closed <- nc.Opts.Name })
 	stays := mustDial(t, b, "stays", "p")
 	mustDial(t, b, "gone", "p", onClose, nats.Name("by password"))
-	nc, err := nats.Connect("nats://"+b.Addr().String(), nats.Nkey(public, key.Sign), onClose, nats.MaxReconnects(0), nats.Name("by key"))
+	nc, err := nats.Connect("nats://"+b.Addr().String(), patient, nats.Nkey(public, key.Sign), onClose, nats.MaxReconnects(0), nats.Name("by key"))
 	must(t, err)
 	t.Cleanup(nc.Close)
 	users.remove(revoked)

@@ -40,7 +40,7 @@ func TestExternalServerAsConfigured(t *testing.T) {
 	must(t, b.EnsureCommand(t.Context(), "restart"))
 	must(t, relay(t.Context(), NewSink(b, epoch(1)), 20, 20))
 	as := func(name string) *nats.Conn {
-		nc, err := nats.Connect(s.ClientURL(), nats.UserInfo(name, "pw-"+name), quiet)
+		nc, err := nats.Connect(s.ClientURL(), patient, nats.UserInfo(name, "pw-"+name), quiet)
 		must(t, err)
 		t.Cleanup(nc.Close)
 		return nc
@@ -63,7 +63,7 @@ func TestExternalServerAsConfigured(t *testing.T) {
 		}
 	}
 	must(t, b.PublishMessage(t.Context(), Message{Subject: "actions.requested.restart", Data: []byte("order")}))
-	ops, err := nats.Connect(s.ClientURL(), nats.UserInfo("ops-1", "pw-ops-1"), nats.CustomInboxPrefix(Inbox("ops-1")))
+	ops, err := nats.Connect(s.ClientURL(), patient, nats.UserInfo("ops-1", "pw-ops-1"), nats.CustomInboxPrefix(Inbox("ops-1")))
 	must(t, err)
 	t.Cleanup(ops.Close)
 	js, err := jetstream.New(ops)

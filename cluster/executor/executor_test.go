@@ -341,7 +341,7 @@ func TestConfig(t *testing.T) {
 func TestGivenConnection(t *testing.T) {
 	t.Parallel()
 	c := executortest.Start(t, one("local", "noop"))
-	nc, err := nats.Connect(c.URL(), nats.UserInfo("control", executortest.Password("control")))
+	nc, err := nats.Connect(c.URL(), nats.UserInfo("control", executortest.Password("control")), nats.Timeout(time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -100,7 +100,7 @@ func (s *Server) Conn() *nats.Conn { return s.nc }
 
 func (s *Server) connect() {
 	s.tb.Helper()
-	nc, err := nats.Connect(s.URL(), nats.UserInfo("control", Password("control")), nats.MaxReconnects(-1),
+	nc, err := nats.Connect(s.URL(), nats.UserInfo("control", Password("control")), nats.Timeout(time.Minute), nats.MaxReconnects(-1),
 		nats.ReconnectWait(20*time.Millisecond), nats.ReconnectJitter(0, 0))
 	if err != nil {
 		s.tb.Fatalf("connect to NATS: %v", err)
