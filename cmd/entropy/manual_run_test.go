@@ -100,7 +100,9 @@ var standIns = map[string]string{
 	"bin/sleep": "#!/bin/sh\nexec /bin/sleep $(($1 * 50))e-3\n",
 	"bin/pkill": `#!/bin/sh
 for p in $(pgrep -f -- "$3"); do
-	[ "$p" != $$ ] && tr '\0' '\n' <"/proc/$p/environ" | grep -qF "$HOME/bin:" && kill -9 "$p"
+	[ "$p" != $$ ] && tr '\0' '\n' <"/proc/$p/environ" | grep -qF "$HOME/bin:" && kill -9 "$p" || continue
+	# A reader is slower than the exit, which frees the ports.
+	while [ "$(ls "/proc/$p/task" 2>/dev/null | wc -l)" -gt 1 ] || grep -qs '^State:.[^Z]' "/proc/$p/status"; do /bin/sleep 0.01; done
 done
 exit 0
 `,
