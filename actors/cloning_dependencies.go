@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
@@ -125,7 +124,7 @@ func (s *System) prunedDependencies(ctx context.Context, jobs ...*entropy.Job) (
 	}
 	var ids, pruned []entropy.JobID
 	for _, d := range j.Spec.After {
-		switch reused, err := s.submittedAfter(ctx, d.Job, j.FinishedAt); {
+		switch reused, err := s.submittedAfter(ctx, d.Job, j); {
 		case err != nil:
 			return nil, err
 		case reused && i < 0:
@@ -159,16 +158,17 @@ func (s *System) prunedDependencies(ctx context.Context, jobs ...*entropy.Job) (
 	return pruned, nil
 }
 
-// submittedAfter reports whether a job exists and was submitted after t, which may be nil.
-func (s *System) submittedAfter(ctx context.Context, id entropy.JobID, t *time.Time) (bool, error) {
+// submittedAfter reports whether a job exists and was submitted after another one ended. Ends are dated by a clock that can lag
+// behind that of submissions, so it must also have been submitted after the other.
+func (s *System) submittedAfter(ctx context.Context, id entropy.JobID, other *entropy.Job) (bool, error) {
 	j, err := s.jobs.Find(ctx, id)
 	switch {
-	case t == nil || entropy.ErrorCode(err) == entropy.CodeNotFound:
+	case other.FinishedAt == nil || entropy.ErrorCode(err) == entropy.CodeNotFound:
 		return false, nil
-	case err != nil || !j.CreatedAt.After(*t):
+	case err != nil || !j.CreatedAt.After(*other.FinishedAt) || !j.CreatedAt.After(other.CreatedAt):
 		return false, err
 	case j.Spec.Array != nil: // compare the array's submission time: a member may be created much later
-		return s.submittedAfter(ctx, j.Spec.Array.Of, t)
+		return s.submittedAfter(ctx, j.Spec.Array.Of, other)
 	}
 	return true, nil
 }
