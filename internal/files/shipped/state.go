@@ -195,7 +195,7 @@ func (e *Entry) Mark() string {
 // Supersedes reports whether e was derived from the content of old, a file in the submitter's directory.
 func (e *Entry) Supersedes(old *Entry) bool { return slices.Contains(e.Replaces, old.Version()) }
 
-// contestedVersion marks the point in [Entry.Replaces] at which a job found nothing at a contested path.
+// contestedVersion marks the last point in [Entry.Replaces] at which a job found nothing at a contested path.
 const contestedVersion = "contested"
 
 // Missed reports whether a version in e's history never reached e's job, because later jobs contested the path.
@@ -217,7 +217,7 @@ func (e *Entry) replace(olds ...*Entry) {
 			replaces = append(replaces, old.Version())
 		}
 		if old != e && old.Contested() {
-			replaces = append(replaces, contestedVersion)
+			replaces = append(slices.DeleteFunc(replaces, func(v string) bool { return v == contestedVersion }), contestedVersion)
 		}
 		if len(olds) > maxReplaced/2 && old.array != "" {
 			follows = append(follows, old.array)
