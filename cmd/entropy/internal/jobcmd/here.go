@@ -23,6 +23,7 @@ import (
 func noteRetriedCode(a *cli.App, j *entropy.Job, c *entropy.RetryChanges) {
 	c = cmp.Or(c, new(entropy.RetryChanges))
 	set := &cmp.Or(c.Edit, new(entropy.SpecChange)).Set
+	_, inputs := j.Spec.SplitStdin()
 	switch s, ref := &j.Spec, cli.JobRef(j); {
 	case s.RetryOf == "": // a lost job was requeued
 	case s.Batch != nil && (c.Project != nil || set.Project != nil) && len(set.Inputs) == 0:
@@ -35,7 +36,7 @@ func noteRetriedCode(a *cli.App, j *entropy.Job, c *entropy.RetryChanges) {
 		a.Notef("in a copy, job %s runs the files as they were last shipped; to send your edits, retry with --here", ref)
 	case s.Project != nil:
 		a.Notef("in a copy, job %s runs the files as they were last shipped; to send your edits, retry with --project .", ref)
-	case len(s.Inputs)+len(s.InputTrees) > 0:
+	case len(inputs)+len(s.InputTrees) > 0:
 		a.Notef("job %s runs its inputs as they were last shipped; to send your edits, retry with --input", ref)
 	case s.Here != nil:
 		a.Notef("job %s runs the files in %s as they are when it starts", ref, cli.Printable(s.Here.Dir.Path))

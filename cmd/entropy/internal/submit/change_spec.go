@@ -24,6 +24,9 @@ import (
 func Clone(ctx context.Context, a *cli.App, f *Flags, old *entropy.Job, argv []string) (entropy.SubmitResult, error) {
 	sub, files, err := changed(ctx, a, f, old, argv)
 	if err == nil {
+		files, err = files.WithStdin(a, &sub.Spec)
+	}
+	if err == nil {
 		err = files.checkHidden(a, &sub.Spec, &old.Spec)
 	}
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"io"
 	"os"
+	"slices"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
@@ -16,7 +17,7 @@ import (
 func (files Files) WithStdin(a *cli.App, spec *entropy.JobSpec) (Files, error) {
 	f, _ := a.Stdin.(*os.File)
 	size := unreadSize(f)
-	if size == 0 || spec.Handler != "" {
+	if size == 0 || spec.Handler != "" || spec.Batch != nil {
 		return files, nil
 	}
 	sum := sha256.New()
@@ -25,7 +26,8 @@ func (files Files) WithStdin(a *cli.App, spec *entropy.JobSpec) (Files, error) {
 		return nil, cli.Usagef("cannot read the standard input: %v", err)
 	}
 	in := entropy.Input{Path: jobs.StdinPath, SHA256: hex.EncodeToString(sum.Sum(nil)), Size: size}
-	spec.Inputs = append(spec.Inputs, in)
+	_, others := spec.SplitStdin()
+	spec.Inputs = append(slices.Clip(others), in)
 	return append(files, inputFile{local: "the standard input", open: f, Input: in}), nil
 }
 

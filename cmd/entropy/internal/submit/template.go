@@ -45,6 +45,9 @@ func (t *Template) Define(ctx context.Context, a *cli.App, spec *entropy.Schedul
 		defer f.done()
 	}
 	sub, files, err := Prepare(ctx, a, f, argv)
+	if err == nil {
+		files, err = files.WithStdin(a, &sub.Spec)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -75,6 +78,9 @@ func (t *Template) Change(ctx context.Context, a *cli.App, spec *entropy.Schedul
 		defer f.done()
 	}
 	sub, files, err := changed(ctx, a, f, &entropy.Job{Spec: old}, argv)
+	if err == nil {
+		files, err = files.WithStdin(a, &sub.Spec)
+	}
 	if err != nil {
 		return err
 	}
