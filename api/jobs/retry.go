@@ -38,7 +38,7 @@ func (s *JobSpec) maxAttempts() int {
 	switch {
 	case s.Retry.NoRetry:
 		return 1
-	case (s.Here != nil || s.Batch != nil || s.Cwd != "") && s.Checkpoint == nil && !s.Actor && !s.Persistent:
+	case (s.Here != nil || s.Batch != nil || s.Cwd != "") && s.Checkpoint == nil && !s.Actor:
 		return cmp.Or(s.Retry.MaxAttempts, 1)
 	}
 	return cmp.Or(s.Retry.MaxAttempts, DefaultMaxAttempts)

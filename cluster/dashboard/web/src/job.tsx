@@ -53,6 +53,7 @@ export function OneJob({ id, note }: { id: string; note?: string }) {
         {over && !j.spec.named && !(many?.retries && j.state === "succeeded") && <Do first={j.state === "failed"} route="POST /v1/jobs/{id}/retry" run={() => attempt(async () => go(jobPage((await change<Job>(job(id, "/retry"), operation())).id)))}>{many && j.state !== "succeeded" ? `Retry ${count(membersIn(many, ["failed", "canceled"]), "member")}` : "Run again"}</Do>}
         {over && !!j.checkpoints?.length && <Do route="POST /v1/bulk" run={() => resume(j)}>Resume from checkpoint</Do>}
         {over && !j.checkpoints?.length && resumable(j) && <Do route="POST /v1/bulk" run={() => resume(j)}>Resume with state and messages</Do>}
+        {over && !j.checkpoints?.length && !resumable(j) && leftFiles(j) && <Do route="POST /v1/bulk" run={() => resume(j)}>Resume with its files</Do>}
         {may("POST /v1/jobs") && !many && !j.spec.named && <button class="btn change" onClick={() => submit.open(j.spec)}>{over ? "Run again with changes" : "Submit a copy"}</button>}
         {!over && <>{!j.spec.named && <Edit j={j} />}<Do route="POST /v1/jobs/{id}/prioritize" run={priority}>Priority</Do>
           {(j.held || !!j.actor?.held_since || !!many?.held) && <Do route="POST /v1/jobs/{id}/release" run={() => attempt(() => changeJob(j, "release"), "released")}>Release</Do>}
@@ -123,6 +124,9 @@ function One({ j, series }: { j: Job; series?: EntropySeries }) {
     </>
   );
 }
+
+/** leftFiles reports whether an unsuccessful job may have left files in a copy of its submitter's directory. */
+const leftFiles = (j: Job) => j.state !== "succeeded" && !j.files_deleted_at && !!j.spec.project && !!(j.spec.here ?? j.spec.batch);
 
 const resumable = (j: Job) => j.state !== "succeeded" && !j.spec.named && !j.files_deleted_at && !!(j.actor?.saved || j.mailbox?.bytes);
 
