@@ -78,7 +78,10 @@ func (s *shipments) prune(keep func(entropy.AssignmentID) bool) {
 // livePiece limits a running job's log upload, in bytes per logInterval, so that endless output cannot overload the
 // control plane. The first 8 MiB are exempt, and a burst of [longlog.ShortLimit] is allowed after that. Faster output is
 // uploaded late.
-const livePiece = 128 << 10
+const livePiece = 2 << 20
+
+// logEnds is the length of the beginning and of the end that even a log with a gap keeps.
+const logEnds = longlog.ShortLimit / 2
 
 // shipLog uploads the part of a log that the control plane lacks. A missing log counts as empty. After an agent
 // restart it begins at offset 0, and the reply tells it where to continue.
@@ -93,13 +96,15 @@ func (s *session) shipLog(job entropy.JobID, id entropy.AssignmentID, stream str
 		return nil
 	}
 	p.live = max(0, p.live-livePiece)
-	log := longlog.Log{Name: dir.Log(stream), Limit: min(s.n.conf.MaxLog, longlog.ShortLimit)} // reading ignores the limit
-	if size, err := log.Size(); err != nil || size <= p.stored {
+	log := longlog.Log{Name: dir.Log(stream), Limit: s.n.conf.MaxLog}
+	size, err := log.Size()
+	if err != nil || size <= p.stored {
 		return err
 	}
+	var skipTo int64
 	buf := make([]byte, service.MaxLogPiece)
-	for stuck := 0; !live || p.live < log.Limit; {
-		n, from, err := log.ReadAt(buf[:s.n.pieces.of(cmp.Or(p.piece, service.MaxLogPiece))], p.stored)
+	for stuck := 0; !live || p.live < longlog.ShortLimit; {
+		n, from, err := log.ReadAt(buf[:s.n.pieces.of(cmp.Or(p.piece, service.MaxLogPiece))], max(p.stored, skipTo))
 		if n == 0 {
 			return err
 		}
@@ -111,6 +116,10 @@ func (s *session) shipLog(job entropy.JobID, id entropy.AssignmentID, stream str
 		if p.piece = min(2*p.piece, service.MaxLogPiece); noRoom(err) {
 			p.refusedAt, p.piece = time.Now(), minPiece
 		}
+		if !live && skipTo == 0 && permanentLogError(err) && p.stored >= logEnds && p.stored < size-logEnds {
+			skipTo = size - logEnds // the quota is used up, but the end of a log is free
+			continue
+		}
 		if err != nil {
 			return err
 		}
@@ -120,7 +129,7 @@ func (s *session) shipLog(job entropy.JobID, id entropy.AssignmentID, stream str
 			}
 		}
 		p.stored = stored // can decrease after the control plane is restored from a backup
-		if p.stored > log.Kept(0) {
+		if p.stored > logEnds {
 			p.live += int64(n)
 		}
 	}

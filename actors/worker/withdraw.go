@@ -123,7 +123,7 @@ func (s *session) finishStopped() {
 		u := &session{n: s.n, reg: s.reg, ctx: ctx, end: s.end}
 		_ = u.finishLogs(r) // a stopped attempt does not wait for room
 		if r.outputFollows = ctx.Err() != nil && r.exit.Completion.Reason == entropy.ReasonCancel; r.outputFollows {
-			r.losses = []string{"its output was still being uploaded when it ended"}
+			r.losses = []string{reasons.OutputFollows.String()}
 		}
 		r.early = u.stageEarly(r)
 		late := ctx.Err() != nil

@@ -9,7 +9,7 @@ func (c *LogChunk) CheckWhole(q LogQuery) error {
 	case c.Pruned:
 		return core.Errorf(core.CodeConflict, "the output of job %s was pruned", q.JobID)
 	case c.Cut:
-		return core.Errorf(core.CodeConflict, "the %s of job %s is not complete: part of it was cut or lost; write large results to an artifact", q.Stream, q.JobID)
+		return core.Errorf(core.CodeConflict, "the %s of job %s is not complete: part of it was cut or lost, or is still being uploaded", q.Stream, q.JobID)
 	}
 	return nil
 }

@@ -100,16 +100,19 @@ func (s *Service) readLog(ctx context.Context, q *entropy.LogQuery) (entropy.Log
 		pruned = expired && s.cfg.Store.LogSize(t.AssignmentID, disk.Stdout)+s.cfg.Store.LogSize(t.AssignmentID, disk.Stderr) == 0
 	}
 	return entropy.LogChunk{Data: data, Next: next, Attempt: t.Number, Members: members, EOF: eof,
-		Pruned: pruned, Cut: cut || eof && lostOutput(t, q.Stream)}, t.AssignmentID, nil
+		Pruned: pruned, Cut: cut || eof && lacksOutput(j, t, q.Stream)}, t.AssignmentID, nil
 }
 
-// lostOutput reports whether the worker could not write or upload some of an attempt's output.
-func lostOutput(t *entropy.Attempt, stream string) bool {
+// lacksOutput reports whether the worker could not write or upload some of an ended attempt's output, or has yet to upload it.
+func lacksOutput(j *entropy.Job, t *entropy.Attempt, stream string) bool {
 	notStored := reasons.StdoutNotStored
 	if stream == disk.Stderr {
 		notStored = reasons.StderrNotStored
 	}
-	return reasons.OutputLost.In(t.Message) || slices.ContainsFunc(t.Notes, func(note string) bool { return reasons.OutputLost.In(note) || notStored.In(note) })
+	return reasons.OutputLost.In(t.Message) || slices.ContainsFunc(t.Deliveries, func(d jobs.FileDelivery) bool { return notStored.In(d.Problem) }) ||
+		slices.ContainsFunc(t.Notes, func(note string) bool {
+			return reasons.OutputLost.In(note) || notStored.In(note) || reasons.OutputFollows.In(note) && j.AwaitsFiles(t.AssignmentID)
+		})
 }
 
 // AppendLog implements service.WorkerService.

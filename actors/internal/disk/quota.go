@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
+	"github.com/entropy-fabric/entropy/internal/files/longlog"
 )
 
 // A tenant's count is loaded from its rows on first use, and then increased before each write. A write that is
@@ -200,6 +201,9 @@ func (s Manager) ChargeOutput(ctx context.Context, u *jobs.LogUpload, size int) 
 	return s.chargeOwner(ctx, u.JobID, write{what: "the output",
 		needs: func(*usage) int64 {
 			growth = s.outputGrowth(u.AssignmentID, u.Stream, u.Offset, size)
+			if growth > 0 && u.Offset >= longlog.ShortLimit { // long output must leave as much room as it takes, for the job's files
+				return growth + u.Offset
+			}
 			return growth
 		},
 		then: func(a *account) error { a.count.Output += growth; return nil }})

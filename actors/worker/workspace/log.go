@@ -20,6 +20,7 @@ type Log struct {
 	f        *os.File // the file for the next write; nil if none is open
 	at, room int64    // the write offset in f, and the bytes that still fit
 	size     int64
+	checked  int64   // the size at the last call of limitToDisk
 	pending  *[]byte // output that waits for disk space or a descriptor; it precedes any lost bytes
 	lost     int64   // bytes lost since the last successful write
 	failed   error   // the error that last caused output to be lost
@@ -133,6 +134,7 @@ func (l *Log) noteLost() {
 
 // write appends p, and returns how many bytes it wrote or deliberately skipped.
 func (l *Log) write(p []byte) (done int, err error) {
+	l.limitToDisk()
 	for len(p) > done {
 		// Skip bytes that the rest of this write would push out of the log anyway.
 		if kept := l.files.Kept(l.size + int64(len(p)-done)); kept > l.size && l.size >= l.files.Kept(0) {
@@ -157,6 +159,20 @@ func (l *Log) write(p []byte) (done int, err error) {
 		}
 	}
 	return done, nil
+}
+
+// limitToDisk ends the beginning of a long log once it is larger than the disk's free space. Jobs that print in an endless
+// loop thus leave room for the others.
+func (l *Log) limitToDisk() {
+	const tail = longlog.ShortLimit / 2
+	if l.size < l.checked+tail || l.size >= l.files.Kept(0) {
+		return
+	}
+	l.checked = l.size
+	if free, err := system.Free(l.files.Name); err == nil && free < l.size+longlog.ShortLimit {
+		l.files.Limit = l.size + tail
+		l.close()
+	}
 }
 
 func (l *Log) close() {

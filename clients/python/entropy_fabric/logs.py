@@ -59,12 +59,13 @@ def warn_incomplete(job: "Job", stream: str, attempt: int) -> None:
 
 def follow(job: "Job", transport: Transport, stream: str, attempt: int) -> Iterator[str]:
     """Yields lines as they are written, until the job finishes. It follows the given attempt,
-    or else each attempt in turn."""
+    or else each attempt in turn. At the end, it raises OutputCut if a part was missing."""
     query: Dict[str, Any] = {"stream": stream, "attempt": attempt or None}
+    flags: Dict[str, Any] = {}
     while True:
-        yield from _lines(_pieces(transport, job.id, query))
+        yield from _lines(_pieces(transport, job.id, query, flags))
         if attempt:
-            warn_incomplete(job, stream, attempt)
+            _check_whole(job.id, flags)
             return
         while True:  # until there is a later attempt, or none will come
             started = [a["number"] for a in job.refresh().info.get("attempts") or () if a.get("started_at")]
@@ -72,17 +73,17 @@ def follow(job: "Job", transport: Transport, stream: str, attempt: int) -> Itera
                 query.update(attempt=started[-1], offset=None)
                 break
             if job.ended:
-                yield from _lines(_pieces(transport, job.id, query))  # what a late result has brought
-                warn_incomplete(job, stream, attempt)
+                yield from _lines(_pieces(transport, job.id, query, flags))  # what a late result has brought
+                _check_whole(job.id, flags)
                 return
             job.poll(1)
 
 
-def _pieces(transport: Transport, job: str, query: Dict[str, Any]) -> Iterator[bytes]:
-    """Yields the output of one attempt as it comes, until the attempt has ended."""
+def _pieces(transport: Transport, job: str, query: Dict[str, Any], flags: Dict[str, Any]) -> Iterator[bytes]:
+    """Yields the output of one attempt as it comes, until the attempt has ended. It notes missing parts in flags."""
     while True:
         piece, chunk = _chunk(transport, job, query, WAIT)
-        _check_whole(job, chunk)
+        flags.update((name, True) for name in ("cut", "pruned") if chunk.get(name))
         if piece:
             yield piece
         if chunk.get("eof"):

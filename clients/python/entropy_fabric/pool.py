@@ -467,7 +467,7 @@ def _usage(record: dict[str, Any]) -> dict[str, Any]:
 def _print_output(job: Job) -> None:
     try:
         for stream in ("stdout", "stderr") if job.started_at else ():
-            getattr(sys, stream).write(job.logs(stream))
+            getattr(sys, stream).write(job.logs(stream, tail=sys.maxsize))  # all that is there, even with a gap
             getattr(sys, stream).flush()
     except (EntropyError, OSError, ValueError) as e:  # the result is still good
         log.warning("cannot print the output of job %s: %s", job.id, e)

@@ -57,6 +57,7 @@ var (
 	OutputWaits      = prefix("its latest output")
 	OutputLost       = anywhere("output was lost") // the worker could not write it; also in an attempt's message
 	OutputCut        = anywhere("the log keeps the beginning and the end")
+	OutputFollows    = anywhere("its output was still being uploaded when it ended")
 	NotStored        = anywhere("was not stored completely")
 	StdoutNotStored  = anywhere("standard output " + NotStored.String())
 	StderrNotStored  = anywhere("standard error " + NotStored.String())
