@@ -7,7 +7,7 @@ import "github.com/entropy-fabric/entropy/api/core"
 func (c *LogChunk) CheckWhole(q LogQuery) error {
 	switch {
 	case c.Pruned:
-		return core.Errorf(core.CodeConflict, "the output of job %s was pruned", q.JobID)
+		return core.Errorf(core.CodeConflict, "the output of job %s was pruned under the retention rules", q.JobID)
 	case c.Cut:
 		return core.Errorf(core.CodeConflict, "the %s of job %s is not complete: part of it was cut or lost, or is still being uploaded", q.Stream, q.JobID)
 	}

@@ -80,10 +80,14 @@ func logs(ctx context.Context, a *cli.App, f logsFlags, ref string) error {
 		return err
 	}
 	checked := &checkedLogs{Client: service}
-	if err := newLogPrinter(a, checked, f).jobOrArray(ctx, id); err != nil || cli.IsTerminal(a.Stdout) && !f.whole {
+	if err := newLogPrinter(a, checked, f).jobOrArray(ctx, id); err != nil || checked.missing == nil {
 		return err
 	}
-	return checked.missing
+	if !cli.IsTerminal(a.Stdout) || f.whole {
+		return checked.missing
+	}
+	a.Notef("%s", entropy.AsError(checked.missing).Message)
+	return nil
 }
 
 // jobOrArray prints the logs of a job, or of an array's members.
@@ -131,8 +135,7 @@ type logReader struct {
 	all      bool // read all members of a multi-node job; see severalLogs
 	lines    *int // number of trailing lines to print; nil starts at the query's offset
 
-	cut            bool // some output was omitted
-	reportedPruned bool
+	cut bool // some output was omitted
 }
 
 // next reads and writes one chunk of a log. It returns the query for the next chunk.
@@ -147,10 +150,6 @@ func (l *logReader) next(ctx context.Context, q entropy.LogQuery) (entropy.LogQu
 	}
 	if l.all && chunk.Members > 0 {
 		return q, chunk, severalLogs{chunk.Attempt, chunk.Members}
-	}
-	if chunk.Pruned && !l.reportedPruned {
-		l.reportedPruned = true
-		l.a.Notef("the output of job %s was pruned under the retention rules", q.JobID)
 	}
 	l.patience.Limit, l.cut = max(l.patience.Limit, cli.WatchPatience), l.cut || chunk.Cut
 	if _, err := l.out.Write(chunk.Data); err != nil {

@@ -181,8 +181,7 @@ func (l *arrayLogs) read(ctx context.Context, r *runLogs) error {
 func (l *arrayLogs) addLogs(r *runLogs, stream string, out io.Writer, nodes int) {
 	add := func(rank int, label string) {
 		lines := &lineWriter{to: out, prefix: fmt.Sprintf("%*d| %s", len(strconv.Itoa(l.array.Array.Last)), r.job.Spec.Array.Index, label)}
-		reader := logReader{a: l.a, service: l.service, out: lines, patience: l.a.NewPatience(cli.WatchPatience), lines: r.flags.lines,
-			reportedPruned: len(r.logs) > 0}
+		reader := logReader{a: l.a, service: l.service, out: lines, patience: l.a.NewPatience(cli.WatchPatience), lines: r.flags.lines}
 		r.logs = append(r.logs, &runLog{reader, entropy.LogQuery{JobID: r.job.ID, Stream: stream, Attempt: r.attempt, Member: rank, Offset: -r.flags.tail}, lines})
 	}
 	if nodes == 0 || r.flags.member >= 0 {

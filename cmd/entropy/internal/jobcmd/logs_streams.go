@@ -65,7 +65,6 @@ func (p *logPrinter) stream(ctx context.Context, a *cli.App, id entropy.JobID, n
 	f := &p.flags
 	q := entropy.LogQuery{JobID: id, Stream: name, Attempt: f.attempt, Member: max(f.member, 0), Offset: -f.tail}
 	l := &logReader{a: a, service: p.service, out: out, patience: a.NewPatience(cli.SendPatience), all: f.member < 0, lines: f.lines}
-	l.reportedPruned = name == "stderr" && !f.stderr // the stdout reader reports pruning
 	err := l.print(ctx, q, f.follow, f.attempt == 0)
 	if of, several := errors.AsType[severalLogs](err); several {
 		return l.printMembers(ctx, q, of, f.follow, f.attempt == 0)
