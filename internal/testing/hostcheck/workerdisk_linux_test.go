@@ -80,7 +80,7 @@ func TestADiskErrorInAnArtifactFailsTheAttempt(t *testing.T) {
 	t.Cleanup(func() { bed.Sh("umount -l scratch") })
 	user := bed.As(testbed.Nobody)
 	user.Up("--container-runtime none")
-	user.Sh(`entropy submit --id job --cwd $PWD/scratch --artifact '**/*.csv' -- sh -c 'test $ENTROPY_ATTEMPT = 1 || mv bad .bad'`)
+	user.Sh(`entropy submit --id job --max-attempts 2 --cwd $PWD/scratch --artifact '**/*.csv' -- sh -c 'test $ENTROPY_ATTEMPT = 1 || mv bad .bad'`)
 	user.Until("entropy wait job")
 	user.Sh("entropy job job -o json | grep 'cannot read the artifact .*bad'")
 }
