@@ -23,11 +23,12 @@ import (
 // values. The test extracts the suggestions from the source code, so that it misses none.
 func TestSuggestedCommandsWork(t *testing.T) {
 	testenv.Integration(t)
-	found, root := 0, rootCommand(newBench(t).app)
+	app := newBench(t).app
+	found, root := 0, rootCommand(app)
 	eachText(t, func(ast.Node) bool { return false }, func(at token.Position, text string) {
 		for _, command := range suggested(root, text) {
 			found++
-			if problem := wrong(root, command); problem != "" {
+			if problem := wrong(rootCommand(app), command); problem != "" { // some flags refuse a second value
 				t.Errorf("%s: %q in %q: %s", at, strings.Join(command, " "), text, problem)
 			}
 		}
