@@ -139,6 +139,7 @@ func (n *node) register() jobs.Registered {
 	if err != nil {
 		n.l.t.Fatal(err)
 	}
+	n.reg.Labels = maps.Clone(n.reg.Labels) // the system keeps the map, and the test may change it
 	n.incarnation, n.claims, n.beats = r.Incarnation, 0, 0
 	return r
 }
