@@ -145,6 +145,8 @@ func (s *System) existingChildren(ctx context.Context, actor *entropy.Job) (list
 			if err != nil {
 				return nil, err
 			}
+			j = j.Clone()
+			j.Spec.Env, _ = s.cfg.Variables.Open(j.Spec.Env) // without them, the child matches only by its key
 			for i := range events {
 				list = append(list, jobs.ChildClaim{Name: claims.Adopted + string(j.ID), Work: h.StoredWork(j, events[i].IdempotencyKey)})
 			}

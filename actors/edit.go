@@ -79,6 +79,9 @@ func (e *editing) run(ctx context.Context, id entropy.JobID) error {
 		return err
 	}
 	request, err := e.s.gate.BeginEdit(ctx, j)
+	if err == nil {
+		err = request.Seal(ctx, j, &e.cmd.Change)
+	}
 	if err != nil {
 		return err
 	}

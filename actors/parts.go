@@ -72,7 +72,7 @@ func (s *System) newParts() (p parts) {
 	p.content = content.New(content.Config{Store: cfg.Store, Trees: trees, Jobs: s.jobs, Disk: p.disk, Bell: s.bell,
 		Expired: cfg.Expired, Uploaded: s.noteOutput, Logger: cfg.Logger})
 	p.gate = &admission.Gate{Jobs: s.jobs, Records: s, Content: p.content, Disk: p.disk, Queued: new(admission.Queued),
-		Policy: s.policy.Load, LeaseTTL: cfg.LeaseTTL, User: cfg.User, CheckSecrets: cfg.CheckSecrets, CheckNotify: cfg.CheckNotify}
+		Policy: s.policy.Load, LeaseTTL: cfg.LeaseTTL, User: cfg.User, CheckSecrets: cfg.CheckSecrets, CheckNotify: cfg.CheckNotify, Variables: cfg.Variables}
 	p.schedules = schedules.New(schedules.Config{Jobs: s.jobs, Actions: p.actions, Operations: s.ops, Clock: s.clock,
 		Gate: p.gate, Submit: s.submit})
 	p.kinds = kinds.New(kinds.Config{Journal: cfg.Journal, Jobs: s.jobs, Operations: s.ops, Gate: p.gate, Submit: s.submit, Accept: s.acceptGroup,

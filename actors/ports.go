@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
+	"github.com/entropy-fabric/entropy/internal/format/sealed"
 )
 
 // Journal is the durable event log that the system runs on. Its methods are safe for concurrent use.
@@ -141,6 +142,8 @@ type Config struct {
 	UsersAdded func(name string) []time.Time
 	// CheckSecrets returns an error if a job's stored secrets do not exist. Nil means that they are not checked.
 	CheckSecrets func(ctx context.Context, spec *entropy.JobSpec) error
+	// Variables seals the variables of jobs that have their submitter's environment. Nil stores them as plain text.
+	Variables *sealed.Box
 	// Heard is called with the assignments that each heartbeat lists. It returns the members of multi-node jobs that
 	// may now start (HeartbeatReply.Proceed). It must not block. If it is nil, workers are told to send no usage
 	// samples.

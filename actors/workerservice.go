@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/sealed"
 	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -133,6 +134,7 @@ func (s *System) Claim(ctx context.Context, r jobs.ClaimRequest) (jobs.ClaimRepl
 	}
 	reply, err := answer[jobs.ClaimReply](ctx, ref.Ask(ctx, &fleet.Claim{ClaimRequest: r}))
 	reply.Assignments, reply.Ahead = s.markUntrusted(s.withLostLocks(ctx, reply.Assignments)), s.markUntrusted(reply.Ahead)
+	reply.Assignments, reply.Ahead = s.openVariables(ctx, reply.Assignments), s.openVariables(ctx, reply.Ahead)
 	if needsAccounts {
 		reply.Assignments, reply.Ahead = s.accounts.Fill(ctx, reply.Assignments), s.accounts.Fill(ctx, reply.Ahead)
 	}
@@ -154,6 +156,27 @@ func (s *System) markUntrusted(list []jobs.Assignment) []jobs.Assignment {
 		}
 	}
 	return list
+}
+
+// openVariables returns the assignments with their sealed variables in plain text. It leaves out those for which that
+// fails, and cancels a job whose variables are gone for good.
+func (s *System) openVariables(ctx context.Context, list []jobs.Assignment) []jobs.Assignment {
+	if !slices.ContainsFunc(list, func(a jobs.Assignment) bool { return sealed.Hashes(a.Spec.Env) != nil }) {
+		return list
+	}
+	opened := make([]jobs.Assignment, 0, len(list))
+	for _, a := range list {
+		var err error
+		if a.Spec.Env, err = s.cfg.Variables.Open(a.Spec.Env); err == nil {
+			opened = append(opened, a)
+			continue
+		}
+		s.cfg.Logger.Error("cannot read a job's variables", "job_id", a.JobID, "error", err)
+		if entropy.ErrorCode(err) == entropy.CodeInvalid { // if this fails too, the job is assigned again after its ack timeout
+			_, _ = s.jobs.Command(ctx, a.JobID, &job.Command{Cmd: jobs.Cancel{Message: entropy.AsError(err).Message}})
+		}
+	}
+	return opened
 }
 
 // needsAccounts reports whether a worker runs jobs under users' lasting accounts.

@@ -145,7 +145,7 @@ func (c *Control) connectAnalysis(ctx context.Context) error {
 	if err := c.addRelay(outbox.Config{Name: "ledger", Sink: c.analysis.Sink(), Gather: 5 * relayInterval}); err != nil {
 		return err
 	}
-	return c.notifier.Connect(ctx, notices.Config{Service: c.Service(), Ledger: c.analysis.Ledger(), Secrets: c.vault.UsedBy,
+	return c.notifier.Connect(ctx, notices.Config{Service: c.Service(), Ledger: c.analysis.Ledger(), Secrets: c.vault.UsedBy, Variables: c.variables,
 		IncidentsFile: c.dir.Join(incidentsFile), Ready: c.ready, Problems: c.problems.Cached, Dismissed: c.overview().Dismissed,
 		Console: c.workerURL(), Logger: c.cfg.Logger})
 }

@@ -39,6 +39,7 @@ import (
 	"github.com/entropy-fabric/entropy/fabric/internal/retention"
 	"github.com/entropy-fabric/entropy/fabric/internal/traces"
 	"github.com/entropy-fabric/entropy/internal/connect"
+	"github.com/entropy-fabric/entropy/internal/format/sealed"
 	"github.com/entropy-fabric/entropy/internal/settings"
 	"github.com/entropy-fabric/entropy/internal/settings/vaultref"
 	"github.com/entropy-fabric/entropy/persistence"
@@ -205,6 +206,7 @@ type Control struct {
 	keys      *enroll.Keyring
 	sealer    *identity.Sealer
 	vault     *vault.Vault
+	variables *sealed.Box
 	authority *enroll.Authority
 
 	members    *cluster.Membership   // nil if gossip is off
@@ -319,7 +321,12 @@ func (c *Control) openStorage(ctx context.Context) (err error) {
 	if pair := c.cfg.pair; pair != nil {
 		journalConf.Barrier, storeConf.Replica = func() error { return pair.barrier(context.Background()) }, pair.plane
 	}
-	if c.journal, err = journal.Open(ctx, journalConf); err != nil {
+	migration := &variableMigration{dir: c.cfg.DataDir, conf: artifact.Config{Dir: storeConf.Dir, Logger: storeConf.Logger}}
+	journalConf.Seal = func(env map[string]string, template bool) (map[string]string, error) {
+		return migration.seal(ctx, env, template)
+	}
+	c.journal, err = journal.Open(ctx, journalConf)
+	if err = cmp.Or(err, migration.close()); err != nil {
 		return err
 	}
 	if c.cfg.pair != nil {
@@ -356,7 +363,7 @@ func (c *Control) startActors(ctx context.Context) (err error) {
 		Journal: journalPort{c.journal}, Numbers: c.journal, Store: c.store, Checkpoints: c.store, Disk: c.store,
 		Orders: c.orders, OnlyCommands: c.orders.OnlyCommands(), Waits: c.orders.Waits, Attending: c.orders.Attending,
 		MayAsk: c.orders.MayAsk, CheckArgs: c.orders.CheckArgs, ResolveSend: c.orders.ResolveSend, MayExecute: c.tokens.MayExecute,
-		User: c.auth.User, UsersAdded: c.auth.UsersAdded, CheckSecrets: c.vault.Check, CheckNotify: c.notifier.Check,
+		User: c.auth.User, UsersAdded: c.auth.UsersAdded, CheckSecrets: c.vault.Check, CheckNotify: c.notifier.Check, Variables: c.variables,
 		Expired: c.retention.Expired, Released: c.retention.Released,
 		TakenOver: c.takenOver(), Brakes: c.analysis.Brakes, Resumed: c.analysis.Resumed, Heard: c.activity.Heard,
 		LeaseTTL: c.cfg.LeaseTTL, Heartbeat: c.cfg.Heartbeat, Version: c.cfg.Version, Logger: c.cfg.Logger,
@@ -384,7 +391,7 @@ func (c *Control) openServer() (err error) {
 	conf := api.Config{
 		Service: c.Service(), Worker: enroll.Tell(c.system, c.keys, c.authority), Tunnels: c.system,
 		Batch: c.system, Waiting: c.system.Waiting, Tenants: c.system.Tenants, Disk: c.system,
-		Auth: c.auth, Tokens: c.tokens, Secrets: c.vault, Keys: c.keys, Authority: c.authority, Members: c.Members,
+		Auth: c.auth, Tokens: c.tokens, Secrets: c.vault, Variables: c.variables, Keys: c.keys, Authority: c.authority, Members: c.Members,
 		Ingest: c.Ingest(), Analytics: c.Analytics(), Entropy: c.Entropy(), Rules: c.Rules(),
 		Executors: c.orders.Executors, Commands: c.orders.Commands, Approvals: c.approvals, Pruner: c.retention,
 		Find: c.journal.Find, History: c.History, Overview: c.overview(), Console: dashboard.Handler(),

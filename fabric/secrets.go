@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/vault"
 	"github.com/entropy-fabric/entropy/internal/failover/replica"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
+	"github.com/entropy-fabric/entropy/internal/format/sealed"
 	"github.com/entropy-fabric/entropy/internal/settings/vaultref"
 )
 
@@ -25,6 +26,9 @@ import (
 const secretsDir = "secrets"
 
 func (c *Control) openVault(ctx context.Context, sealer *identity.Sealer) (err error) {
+	if c.variables, err = sealed.NewBox(c.store, sealer.Derive); err != nil {
+		return err
+	}
 	c.vault, err = vault.Open(ctx, vault.Config{Dir: c.dir.Join(secretsDir), Journal: c.journal, Sealer: sealer, JobToken: c.tokens.JobToken, Logger: c.cfg.Logger,
 		Job: func(ctx context.Context, id entropy.JobID) (*entropy.Job, error) { return c.system.Job(ctx, id) }})
 	return err

@@ -141,7 +141,7 @@ func (a *ArraySpec) member(of core.JobID, template *JobSpec, i int) (core.JobID,
 		a.setParams(env, i)
 	}
 	if a.Replace != "" && a.Replace != DefaultReplace {
-		env[envReplace] = a.Replace
+		env[EnvReplace] = a.Replace
 	}
 	spec := template.FillFor(&JobSpec{Env: env})
 	spec.Array = &ArrayMember{Of: of, Index: index, MaxRunning: a.MaxRunning, MaxFailures: a.MaxFailures}

@@ -11,8 +11,9 @@ import (
 // A member's environment records everything that distinguishes it from its array's template. Retries and workers of
 // any release preserve it.
 const (
-	envParams  = "ENTROPY_PARAMS"  // the names of the parameters, separated by spaces
-	envReplace = "ENTROPY_REPLACE" // ArraySpec.Replace, unless it is the default
+	envParams = "ENTROPY_PARAMS" // the names of the parameters, separated by spaces
+	// EnvReplace holds ArraySpec.Replace, unless that is the default.
+	EnvReplace = "ENTROPY_REPLACE"
 )
 
 // EnvLiteral is an optional variable of an array's template. It lists, separated by spaces, the variables in which
@@ -41,7 +42,7 @@ func (s *JobSpec) FillFor(member *JobSpec) JobSpec {
 	for _, name := range names {
 		f.values[name] = member.Env[name]
 	}
-	f.replace, f.text = cmp.Or(member.Env[envReplace], DefaultReplace), text
+	f.replace, f.text = cmp.Or(member.Env[EnvReplace], DefaultReplace), text
 	if line, set := member.Env[EnvLine]; set {
 		if f.text = line; f.replace == DefaultReplace {
 			f.values[""] = line
@@ -52,7 +53,7 @@ func (s *JobSpec) FillFor(member *JobSpec) JobSpec {
 		f.replace = ""
 	}
 	spec.Env = f.fillEnv(s.Env)
-	for _, name := range append(names, EnvIndex, EnvLine, envParams, envReplace) {
+	for _, name := range append(names, EnvIndex, EnvLine, envParams, EnvReplace) {
 		if value, set := member.Env[name]; set {
 			spec.Env[name] = value
 		} else {

@@ -38,6 +38,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/cluster/internal/guesses"
 	"github.com/entropy-fabric/entropy/internal/files/browse"
+	"github.com/entropy-fabric/entropy/internal/format/sealed"
 )
 
 // Config configures a [Server]. Service, Worker and Auth are required.
@@ -57,6 +58,8 @@ type Config struct {
 	Tokens Tokens
 	// Secrets stores secrets for jobs; nil disables secrets.
 	Secrets Secrets
+	// Variables opens the sealed variables of jobs for callers who may see them; it may be nil.
+	Variables *sealed.Box
 	// Ingest accepts external events and reads the ledger; nil means 404.
 	Ingest entropy.IngestService
 	// Entropy serves the results of anomaly detection; nil means 404.

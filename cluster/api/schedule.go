@@ -31,7 +31,7 @@ func (s *Server) createSchedule(w *response, r *http.Request) error {
 		return err
 	}
 	w.Header().Set("Location", "/v1/schedules/"+url.PathEscape(info.Name))
-	return answer(w, http.StatusOK, shownSchedule(r.Context(), info))
+	return answer(w, http.StatusOK, s.shownSchedule(r.Context(), info))
 }
 
 func (s *Server) updateSchedule(w *response, r *http.Request) error {
@@ -55,7 +55,7 @@ func (s *Server) updateSchedule(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, shownSchedule(r.Context(), info))
+	return answer(w, http.StatusOK, s.shownSchedule(r.Context(), info))
 }
 
 func (s *Server) listSchedules(w *response, r *http.Request) error {
@@ -71,7 +71,7 @@ func (s *Server) listSchedules(w *response, r *http.Request) error {
 	}
 	shown := make([]entropy.ScheduleInfo, len(all))
 	for i := range all {
-		shown[i] = shownSchedule(r.Context(), all[i])
+		shown[i] = s.shownSchedule(r.Context(), all[i])
 	}
 	return answer(w, http.StatusOK, entropy.ScheduleList{Schedules: shown})
 }
@@ -150,7 +150,7 @@ func (s *Server) getSchedule(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, shownSchedule(r.Context(), info))
+	return answer(w, http.StatusOK, s.shownSchedule(r.Context(), info))
 }
 
 func (s *Server) setSchedule(w *response, r *http.Request) error {
@@ -170,7 +170,7 @@ func (s *Server) setSchedule(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, shownSchedule(r.Context(), info))
+	return answer(w, http.StatusOK, s.shownSchedule(r.Context(), info))
 }
 
 func (s *Server) fireSchedule(w *response, r *http.Request) error {

@@ -96,7 +96,7 @@ func (t *tableReader) sorted(ctx context.Context, q service.TableQuery) (table s
 // appendMembers appends a row for each of the listed members.
 func (t *tableReader) appendMembers(ctx context.Context, rows []sweep.Member, listed []*entropy.Job) ([]sweep.Member, error) {
 	for _, j := range listed {
-		row, err := sweep.Read(ctx, t.conf.Service, j.Spec.Array.Index, j, shownJob(ctx, t.records, j), t.conf.Now())
+		row, err := sweep.Read(ctx, t.conf.Service, j.Spec.Array.Index, j, redactJob(ctx, t.records, j), t.conf.Now())
 		if err != nil {
 			return nil, err
 		}

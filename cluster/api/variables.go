@@ -22,10 +22,14 @@ import (
 
 // shown returns a job redacted for the caller.
 func (s *Server) shown(ctx context.Context, j *entropy.Job) *entropy.Job {
-	return shownJob(ctx, s.conf.Service, j)
+	return s.shownJob(ctx, s.conf.Service, j)
 }
 
-func shownJob(ctx context.Context, records rights.Records, j *entropy.Job) *entropy.Job {
+func (s *Server) shownJob(ctx context.Context, records rights.Records, j *entropy.Job) *entropy.Job {
+	return s.conf.Variables.Shown(redactJob(ctx, records, j))
+}
+
+func redactJob(ctx context.Context, records rights.Records, j *entropy.Job) *entropy.Job {
 	j = hideChanges(ctx, records, j)
 	who := core.PrincipalFrom(ctx)
 	if j != nil && j.Spec.Named != nil && j.Actor != nil && !redact.SeesAll(who) && (who.Level == core.RoleViewer || who.Tenant != j.TenantName()) {
@@ -58,17 +62,18 @@ func shownJob(ctx context.Context, records rights.Records, j *entropy.Job) *entr
 func (s *Server) shownAll(ctx context.Context, jobs []*entropy.Job) []*entropy.Job {
 	jobs, records := slices.Clone(jobs), &rights.Memo{Records: s.conf.Service}
 	for i := range jobs {
-		jobs[i] = shownJob(ctx, records, jobs[i])
+		jobs[i] = s.shownJob(ctx, records, jobs[i])
 	}
 	return jobs
 }
 
-func shownSchedule(ctx context.Context, x entropy.ScheduleInfo) entropy.ScheduleInfo {
+func (s *Server) shownSchedule(ctx context.Context, x entropy.ScheduleInfo) entropy.ScheduleInfo {
 	if who := core.PrincipalFrom(ctx); !redact.SeesAll(who) && !rights.Is(who, x.Author().Principal, x.Author().At) {
 		x.Job.Env = hide(x.Job.Env)
 		hideProject(&x.Job)
 		x.Action, _ = redact.Requests(x.Action)
 	}
+	x.Job = s.conf.Variables.Shown(&entropy.Job{Spec: x.Job}).Spec
 	return x
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
+	"github.com/entropy-fabric/entropy/internal/format/sealed"
 )
 
 // Submitter is a caller that submits jobs.
@@ -48,13 +49,20 @@ func (s Submitter) CheckPriority(policy *entropy.Policy, priority int) error {
 	return policy.CheckPriority(s.Who.Within(), priority)
 }
 
-// NoneHidden rejects environment variables whose values are redacted, as when copied from another user's job.
+// NoneHidden rejects environment variables whose values are redacted, as when copied from another user's job, or erased.
 func NoneHidden(env map[string]string) error {
-	var hidden []string
+	var hidden, erased []string
 	for name, value := range env {
-		if value == redact.Hidden {
+		switch value {
+		case redact.Hidden:
 			hidden = append(hidden, name)
+		case sealed.Erased:
+			erased = append(erased, name)
 		}
+	}
+	if slices.Sort(erased); len(erased) > 0 {
+		return entropy.Errorf(entropy.CodeInvalid, "the value of environment variable %.200s was erased with the job's files", strings.Join(erased, ", ")).
+			WithHint("add --here to take the values from your shell, and give any others with --env NAME=VALUE")
 	}
 	return HiddenError(hidden)
 }

@@ -31,6 +31,8 @@ type Config struct {
 	// [Journal.Tap] run. If it fails, the commit's outcome is reported as unknown and the journal rejects all further
 	// appends.
 	Barrier func() error
+	// Seal, if set, lets [Open] migrate the variables that earlier releases stored as plain text.
+	Seal Sealer
 	// CommitMark, for tests, is called by the writer just before each COMMIT (true)
 	// and after it (false). nil in production.
 	CommitMark func(inFlight bool)

@@ -77,6 +77,7 @@ func openRest(ctx context.Context, w *writer, cfg *Config) (r *Reader, k *checkp
 		err = w.backfillDirs(ctx, cfg.Path)
 	}
 	if r.backfilled = true; err == nil {
+		w.sealVariables(ctx, r.clusterID, cfg.Seal, cfg.Logger)
 		err = w.newEpoch(ctx, w.made)
 	}
 	if err == nil {

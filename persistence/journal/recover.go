@@ -169,11 +169,15 @@ const (
 
 // batch verifies the events of the batch that ends with seal s.
 func (k *checker) batch(ctx context.Context, c *conn, s sealRow) error {
-	err := c.each(ctx, "SELECT "+eventColumns+eventTables+"WHERE v.seq >= ? AND v.seq <= ? ORDER BY v.seq", []driver.Value{int64(k.next), int64(s.last)}, k.row)
-	if err != nil {
+	if err := k.events(ctx, c, s.last); err != nil {
 		return err
 	}
 	return k.seal(s)
+}
+
+// events verifies the next events, up to a seq.
+func (k *checker) events(ctx context.Context, c *conn, last uint64) error {
+	return c.each(ctx, "SELECT "+eventColumns+eventTables+"WHERE v.seq >= ? AND v.seq <= ? ORDER BY v.seq", []driver.Value{int64(k.next), int64(last)}, k.row)
 }
 
 // row verifies one event. Checking can continue after an error.

@@ -20,6 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/sealed"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -34,6 +35,7 @@ type Gate struct {
 	LeaseTTL time.Duration
 
 	// These may be nil; see actors.Config.
+	Variables    *sealed.Box
 	User         func(principal string) (core.Principal, bool)
 	CheckSecrets func(ctx context.Context, spec *entropy.JobSpec) error
 	CheckNotify  func(ctx context.Context, spec *entropy.JobSpec) error

@@ -32,6 +32,12 @@ func (g *Gate) BeginEdit(ctx context.Context, j *entropy.Job) (*Edit, error) {
 	return &Edit{r: r, charged: make(map[entropy.JobID]func()), tenant: j.TenantName()}, r.checkEditor(ctx, j)
 }
 
+// Seal puts the variables that a change sets in a job or array into the form that is stored.
+func (e *Edit) Seal(ctx context.Context, j *entropy.Job, change *entropy.SpecChange) (err error) {
+	change.Set.Env, err = e.r.sealChange(ctx, change.Set.Env, j)
+	return err
+}
+
 // Done releases the storage quota that the edit holds.
 func (e *Edit) Done() {
 	for _, release := range e.charged {

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -35,8 +36,12 @@ func (r *Request) AdmitRetry(ctx context.Context, x Retry) (*Ticket, error) {
 	if within := r.who.Within(); within != "" && within != x.Old.TenantName() {
 		return nil, rights.NotFound(within, "job", string(x.Old.ID))
 	}
+	var err error
+	if x.Changes, err = r.sealRetry(ctx, x); err != nil {
+		return nil, err
+	}
 	x.Changes.Apply(x.Spec)
-	if err := r.editRetry(ctx, x); err != nil {
+	if err := cmp.Or(r.editRetry(ctx, x), checkNotErased(x)); err != nil {
 		return nil, err
 	}
 	owner := x.Old.Principal

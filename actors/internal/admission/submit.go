@@ -56,7 +56,9 @@ func (r *Request) Admit(ctx context.Context, subs []entropy.Submission) ([]Submi
 		if err != nil {
 			return nil, err
 		}
-		admitted[i].Ticket = ticket
+		if admitted[i].Ticket = ticket; ticket.refused == nil && !r.firing {
+			sub.Spec.Env, ticket.refused = r.seal(ctx, sub.Spec.Env, &sub.Spec, sub.Array)
+		}
 	}
 	return admitted, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/format/sealed"
 )
 
 // Store keeps inputs, artifacts and logs. Its methods are safe for concurrent use.
@@ -119,7 +120,7 @@ func (k *TreeCache) treeBlobs(hash string) ([]tree.Blob, error) {
 // InputHashes returns the hashes of all content that a spec refers to. For a tree whose manifest is missing, it
 // returns only the tree's own hash.
 func (k *TreeCache) InputHashes(spec *entropy.JobSpec) []string {
-	hashes := make([]string, 0, len(spec.Inputs))
+	hashes := sealed.Hashes(spec.Env)
 	for i := range spec.Inputs {
 		hashes = append(hashes, spec.Inputs[i].SHA256)
 	}

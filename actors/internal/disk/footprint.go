@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/internal/format/sealed"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -117,6 +118,7 @@ func (u *update) inputsOf(j *entropy.Job) (list string, trees []string) {
 	var inputs []string
 	released := u.s.cfg.Released != nil && u.s.cfg.Released(j) && !u.s.cfg.Policy().Retention.Pins(j)
 	for _, spec := range j.Specs() {
+		inputs = append(inputs, sealed.Hashes(spec.Env)...)
 		for _, in := range spec.Inputs {
 			inputs = append(inputs, in.SHA256)
 		}

@@ -28,6 +28,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
 	"github.com/entropy-fabric/entropy/fabric/internal/problems"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
+	"github.com/entropy-fabric/entropy/internal/format/sealed"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
@@ -61,6 +62,8 @@ type Config struct {
 	Ready func() error
 	// Secrets returns the values of the secrets that a job was given, and false if some are unknown.
 	Secrets func(j *entropy.Job) (values []string, complete bool)
+	// Variables opens a job's sealed variables; it may be nil.
+	Variables *sealed.Box
 	// Problems returns the open problems. Dismissed reports whether a person has dismissed one.
 	Problems  func(context.Context) problems.Snapshot
 	Dismissed func(*problems.Problem) bool

@@ -198,7 +198,9 @@ func (n *Notifier) secretsOf(j *entropy.Job) (hidden []string, complete bool) {
 		complete = complete && len(strings.TrimSpace(v)) >= 4 // Redact skips shorter ones
 	}
 	for _, spec := range j.Specs() {
-		for name, v := range spec.Env {
+		env, err := n.conf.Variables.Open(spec.Env)
+		complete = complete && err == nil
+		for name, v := range env {
 			values = append(values, redact.Credentials(name, v)...)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/format/sealed"
 )
 
 // treeSet collects the hashes of stored directory trees, so that each tree's list of files is read only once.
@@ -21,6 +22,9 @@ func (t treeSet) addContent(j *entropy.Job, f func(sum string)) {
 // addInputs is like addContent without the results. Of a released project, it includes only the list of its files.
 func (t treeSet) addInputs(j *entropy.Job, released bool, f func(sum string)) {
 	for _, spec := range j.Specs() {
+		for _, sum := range sealed.Hashes(spec.Env) {
+			f(sum)
+		}
 		for i := range spec.Inputs {
 			f(spec.Inputs[i].SHA256)
 		}

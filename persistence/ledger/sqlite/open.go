@@ -63,6 +63,7 @@ var migrations = []func(ctx context.Context, tx *sql.Tx) error{
 	packEvents,
 	script(schema7),
 	addImports,
+	hideVariables,
 }
 
 func script(text string) func(context.Context, *sql.Tx) error {

@@ -108,9 +108,7 @@ func (h *hereJob) export(ctx context.Context) error {
 		env[propagate.HereUmask] = settings[propagate.Umask]
 	}
 	err = Exporter{App: h.App, Outer: outer, Inform: h.Inform}.Add(h.spec, env)
-	if keepLiteral(h.spec, env, h.flags.replace); outer == nil {
-		noteKeys(h.App, h.spec.Env)
-	}
+	keepLiteral(h.spec, env, h.flags.replace)
 	return err
 }
 

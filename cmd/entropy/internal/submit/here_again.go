@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/installed"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/format/sealed"
 	"github.com/entropy-fabric/entropy/internal/host/propagate"
 )
 
@@ -51,12 +52,15 @@ func describesLogin(name string) bool {
 }
 
 // withoutOldShell returns the variables that a job keeps when --here is given again. Any may have come from --env, so it
-// removes only those that --here derives and, if another virtual or conda environment is active, those that select it.
+// removes only those that --here derives, erased ones that the shell replaces and, if another virtual or conda environment is active, those that select it.
 func (f *Flags) withoutOldShell(spec *entropy.JobSpec) map[string]string {
 	given, _ := cli.KeyValues("env", f.env) // setParsed has checked them
 	env := maps.Clone(spec.Env)
 	switched := switchedEnvironment(spec)
-	maps.DeleteFunc(env, func(name, _ string) bool {
+	maps.DeleteFunc(env, func(name, value string) bool {
+		if _, exported := os.LookupEnv(name); value == sealed.Erased && (exported || describesLogin(name)) {
+			return true
+		}
 		selects := name == "PATH" || name == "VIRTUAL_ENV" || strings.HasPrefix(name, "CONDA_")
 		derived := slices.Contains([]string{"PWD", propagate.HereUmask, installed.PythonVariable, installed.PackagesVariable}, name)
 		return derived || selects && switched && spec.Image == ""
@@ -85,6 +89,7 @@ func (f *Flags) noteVariables(a *cli.App, before map[string]string, spec *entrop
 		_, explicit := given[name]
 		switch shell, exported := os.LookupEnv(name); {
 		case explicit || spec.Image != "" || name == jobs.EnvLiteral || slices.Contains(shellVariables, name) || describesLogin(name):
+		case before[name] == sealed.Erased:
 		case before[name] != spec.Env[name]:
 			taken = append(taken, name)
 		case exported && shell != spec.Env[name]:

@@ -1,0 +1,84 @@
+package admission
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/redact"
+	"github.com/entropy-fabric/entropy/internal/format/sealed"
+	"github.com/entropy-fabric/entropy/internal/jobref"
+)
+
+// seal returns the variables that a caller gives to a job, in the form that is stored. They are sealed if the job has
+// its submitter's shell environment. array is the job's array, or nil if it is not one and belongs to none.
+func (r *Request) seal(ctx context.Context, env map[string]string, job *entropy.JobSpec, array *entropy.ArraySpec) (map[string]string, error) {
+	if _, err := r.gate.Variables.Open(env); err != nil { // a made-up reference would count as a use of another tenant's content
+		return nil, err
+	}
+	if job.Here == nil && job.Batch == nil || len(env) == 0 || (&entropy.JobSpec{Handler: "valid", Env: env}).Validate() != nil {
+		return env, nil // the caller refuses invalid variables
+	}
+	template := func(string, string) bool { return false }
+	if array != nil && job.Batch == nil {
+		template = sealed.Templates(cmp.Or(env[jobs.EnvLiteral], job.Env[jobs.EnvLiteral]), array.Replace)
+	}
+	env, blob := r.gate.Variables.Seal(env, func(name, value string) bool {
+		return value == redact.Hidden || value == sealed.Erased || slices.Contains(job.ParamNames(), name) || template(name, value)
+	})
+	if blob == nil || r.dryRun {
+		return env, nil
+	}
+	missing, err := r.gate.Content.HasBlobs(ctx, []string{blob.SHA256})
+	if len(missing) > 0 {
+		err = r.gate.Content.PutBlob(ctx, blob.SHA256, int64(len(blob.Data)), bytes.NewReader(blob.Data))
+	}
+	return env, err
+}
+
+// sealChange is like seal, for the variables that an edit or a retry sets in an existing job or array.
+func (r *Request) sealChange(ctx context.Context, env map[string]string, old *entropy.Job) (map[string]string, error) {
+	var array *entropy.ArraySpec
+	if old.Array != nil || old.Spec.Env[jobs.EnvIndex] != "" {
+		array = &entropy.ArraySpec{Replace: old.Spec.Env[jobs.EnvReplace]}
+	}
+	return r.seal(ctx, env, &old.Spec, array)
+}
+
+// sealRetry returns a copy of a retry's changes, with the variables in the form that is stored.
+func (r *Request) sealRetry(ctx context.Context, x Retry) (c *entropy.RetryChanges, err error) {
+	if x.Changes == nil {
+		return nil, nil
+	}
+	c = new(*x.Changes)
+	if c.Env, err = r.sealChange(ctx, c.Env, x.Old); err == nil && c.Edit != nil {
+		c.Edit = new(*c.Edit)
+		c.Edit.Set.Env, err = r.sealChange(ctx, c.Edit.Set.Env, x.Old)
+	}
+	return c, err
+}
+
+// checkNotErased refuses a retry that needs variables which were erased with the old job's files.
+func checkNotErased(x Retry) error {
+	if x.Old.FilesDeletedAt == nil {
+		return nil
+	}
+	var given map[string]string
+	if c := x.Changes; c != nil && c.Edit != nil {
+		given = c.Edit.Set.Env
+	}
+	for name, value := range x.Spec.Env {
+		if !sealed.Is(value) || given[name] != "" || x.Changes != nil && x.Changes.Env[name] != "" {
+			continue
+		}
+		hint := "run sbatch again"
+		if x.Old.Spec.Here != nil {
+			hint = "to use your shell's, run in the job's directory: entropy retry " + jobref.Of(x.Old) + " --here"
+		}
+		return entropy.Errorf(entropy.CodeInvalid, "the variables of job %s were erased with its files", jobref.Of(x.Old)).WithHint("%s", hint)
+	}
+	return nil
+}

@@ -1,0 +1,247 @@
+package journal
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"database/sql/driver"
+	"encoding/json"
+	"encoding/json/jsontext"
+	"errors"
+	"hash/crc32"
+	"io"
+	"log/slog"
+	"math"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
+)
+
+// A Sealer returns environment variables with their values sealed. The variables are a template if they belong to an
+// array or a schedule of --here.
+type Sealer func(env map[string]string, template bool) (map[string]string, error)
+
+// sealVariables migrates the jobs, arrays and schedules of --here and sbatch whose variables were stored as plain text.
+// It is the only code that changes stored events. A failure leaves the journal usable, and the next start tries again.
+func (w *writer) sealVariables(ctx context.Context, clusterID string, seal Sealer, log *slog.Logger) {
+	state, err := w.text(ctx, "SELECT v FROM meta WHERE k = 'variables'")
+	if seal == nil || state == "sealed" {
+		return
+	}
+	if err == nil && state == "" {
+		m := &sealing{w: w, ctx: context.WithoutCancel(ctx), seal: seal, log: log, shared: make(map[string]*sharedSpec)}
+		if err = w.chore(func(*writer) error { return m.run(clusterID) }); err == nil && m.changed {
+			w.chain, state = m.chain, "rewritten"
+		}
+	}
+	if err == nil && state == "rewritten" { // free pages and the WAL still hold the old text
+		err = w.run("VACUUM; UPDATE meta SET v = 'sealed' WHERE k = 'variables'; PRAGMA wal_checkpoint(TRUNCATE)")
+	}
+	if err != nil {
+		log.Error("cannot encrypt the variables of earlier jobs; the next start tries again", "error", err)
+	}
+}
+
+// sealing is the transaction of sealVariables.
+type sealing struct {
+	w    *writer
+	ctx  context.Context
+	seal Sealer
+	log  *slog.Logger
+
+	shared  map[string]*sharedSpec // the rewritten specs, by the key of the old one
+	changed bool
+	chain   chain // the newest seal afterward
+}
+
+// selectExporters selects the entities whose spec has "here" or "batch", and whether their variables are a template.
+const selectExporters = `SELECT no, name, name NOT GLOB 'job:*' AND spec -> 'here' IS NOT NULL FROM (
+	SELECT n.no, n.name, ` + fullSpec + ` AS spec FROM job_spec s JOIN entity n ON n.no = s.ordinal UNION ALL
+	SELECT n.no, n.name, iif(json_valid(record), record -> iif(kind = 'array', 'spec', 'job'), '')
+		FROM doc JOIN entity n ON n.name = kind || ':' || id WHERE kind IN ('array', 'schedule'))
+	WHERE iif((instr(spec, '"here":{') OR instr(spec, '"batch":{')) AND json_valid(spec), ifnull(spec -> 'here', spec -> 'batch') IS NOT NULL, 0)`
+
+func (m *sealing) run(clusterID string) error {
+	entities, err := m.rows(selectExporters)
+	if err == nil && len(entities) > 0 {
+		// A warning, because "entropy up" hides lower levels on a terminal.
+		m.log.Warn("upgrading the journal: encrypting the variables of earlier jobs", "jobs", len(entities))
+		err = m.eachBatch(clusterID, func(k *checker, s sealRow) error { return k.seal(s) }) // new seals must not hide damage
+	}
+	for i := 0; i < len(entities) && err == nil; i++ {
+		err = m.rewriteEntity(num(entities[i][0]), str(entities[i][1]), num(entities[i][2]) == 1)
+	}
+	if err != nil || !m.changed {
+		return errors.Join(err, m.w.exec("INSERT INTO meta(k, v) VALUES ('variables', 'sealed')"))
+	}
+	for key, s := range m.shared {
+		if key != s.key {
+			err = errors.Join(err, m.w.exec("DELETE FROM shared_spec WHERE key = ?", key))
+		}
+	}
+	return errors.Join(err, m.eachBatch(clusterID, func(k *checker, s sealRow) error {
+		m.chain = k.sum()
+		k.start(m.chain)
+		return m.w.exec("UPDATE batch_seal SET sha256 = ? WHERE last_seq = ?", m.chain[:], int64(s.last))
+	}), m.w.exec("INSERT INTO meta(k, v) VALUES ('variables', 'rewritten')"))
+}
+
+// rows returns all rows of a query, so that the caller can change its tables.
+func (m *sealing) rows(sql string, args ...driver.Value) (all [][]driver.Value, err error) {
+	err = m.w.each(m.ctx, sql, args, func(row []driver.Value) error {
+		all = append(all, append([]driver.Value(nil), row...))
+		return nil
+	})
+	return all, err
+}
+
+// eachBatch adds the events of each batch to a checker, and then calls end with the stored seal.
+func (m *sealing) eachBatch(clusterID string, end func(*checker, sealRow) error) error {
+	begin, err := beginning(m.ctx, m.w.conn, clusterID)
+	k := &checker{next: begin.last + 1}
+	for k.start(begin.sum); err == nil; {
+		var seals []sealRow
+		if seals, err = sealsBetween(m.ctx, m.w.conn, k.next-1, math.MaxInt64); len(seals) == 0 {
+			break
+		}
+		for i := 0; i < len(seals) && err == nil; i++ {
+			if err = k.events(m.ctx, m.w.conn, seals[i].last); err == nil {
+				err = end(k, seals[i])
+			}
+		}
+	}
+	return err
+}
+
+// rewriteEntity seals the variables in an entity's events and in the rows that are derived from them.
+func (m *sealing) rewriteEntity(no int64, name string, template bool) (err error) {
+	rewrite := func(text string) string {
+		if err == nil {
+			text, err = m.rewrite(text, template)
+		}
+		return text
+	}
+	row, queryErr := m.w.one(m.ctx, `SELECT s.spec, `+fullSpec+`, r.record, b.record, b.version, b.crc, d.record FROM entity n
+		LEFT JOIN job_spec s ON s.ordinal = n.no LEFT JOIN job_record r ON r.ordinal = n.no LEFT JOIN base b ON b.no = n.no
+		LEFT JOIN doc d ON (d.kind, d.id) = (substr(n.name, 1, instr(n.name, ':') - 1), substr(n.name, instr(n.name, ':') + 1)) WHERE n.no = ?`, no)
+	if queryErr != nil {
+		return queryErr
+	}
+	spec, record, base, doc := rewrite(str(row[1])), rewrite(str(row[2])), rewrite(str(row[3])), rewrite(str(row[6]))
+	if err != nil {
+		return err
+	}
+	crc, version := num(row[5]), uint64(num(row[4]))
+	if crc == baseCRC(name, version, cmp.Or(str(row[3]), str(row[2])), str(row[1])) { // a mismatch stays one
+		crc = baseCRC(name, version, cmp.Or(base, record), spec)
+	}
+	shared, err := m.sharedSpec(str(row[0]))
+	if shared != nil {
+		spec = string(shared.shorten([]byte(spec)))
+	}
+	kind, id := entropy.SplitEntity(name)
+	return errors.Join(err, m.w.exec("UPDATE job_spec SET spec = ? WHERE ordinal = ?", spec, no),
+		m.w.exec("UPDATE job_record SET record = ? WHERE ordinal = ?", record, no),
+		m.w.exec("UPDATE base SET record = ?, crc = ? WHERE no = ?", base, crc, no),
+		m.w.exec("UPDATE doc SET record = ? WHERE kind = ? AND id = ?", doc, kind, id),
+		m.rewriteEvents("event", no, &entry{shared: shared}, template), m.rewriteEvents("kept_event", no, &entry{shared: shared}, template))
+}
+
+// sharedSpec returns the rewritten form of the shared spec that a stored spec refers to, or nil if it refers to none.
+func (m *sealing) sharedSpec(stored string) (*sharedSpec, error) {
+	rest, ok := strings.CutPrefix(stored, sharedMark)
+	if !ok {
+		return nil, nil
+	}
+	key := rest[:keyLength] // the spec was expanded, so it has a key
+	if s := m.shared[key]; s != nil {
+		return s, nil
+	}
+	old, err := m.w.sharedSpec(key)
+	if err != nil {
+		return nil, err
+	}
+	spec, err := m.rewrite(old.spec, false)
+	m.shared[key] = newSharedSpec(old.array, spec)
+	return m.shared[key], errors.Join(err, m.w.storeSharedSpec(m.shared[key]))
+}
+
+func (m *sealing) rewriteEvents(table string, no int64, e *entry, template bool) error {
+	events, err := m.rows("SELECT "+eventColumns+" FROM "+table+" v JOIN entity n ON n.no = v.entity WHERE v.entity = ?", no)
+	for _, row := range events {
+		head := appendHead(nil, str(row[1]), uint64(num(row[2])), str(row[3]))
+		canon, err := appendUnpacked(head, row[4])
+		if err = cmp.Or(err, checkRow(row, canon)); err != nil {
+			return err
+		}
+		old := string(canon[len(head):])
+		body, err := m.rewrite(old, template)
+		if err == nil && (body != old || e.shared != nil && str(row[3]) == entropy.JobSubmitted) {
+			crc := sealCRC(crc32.Checksum(append(head, body...), castagnoli), uint64(num(row[0])))
+			err = m.w.exec("UPDATE "+table+" SET body = ?, crc = ? WHERE entity = ? AND version = ?",
+				e.packBody(&entropy.Event{Type: str(row[3])}, []byte(body)), int64(crc), no, row[2])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// envPointer matches the places of environment variables in specs, records and the bodies of events.
+var envPointer = lazyregexp.New(`^((/attrs)?(/spec)?(/job)?|/edits/\d+/change/set)/env$`)
+
+// rewrite seals the variables in a JSON text. All other bytes stay, because verification compares them with a replay.
+func (m *sealing) rewrite(text string, template bool) (string, error) {
+	if !strings.Contains(text, `"env":{`) {
+		return text, nil
+	}
+	var out strings.Builder
+	done := 0
+	for d := jsontext.NewDecoder(strings.NewReader(text), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)); ; {
+		t, err := d.ReadToken()
+		if errors.Is(err, io.EOF) {
+			return out.String() + text[done:], nil
+		} else if err != nil {
+			return "", err
+		}
+		if t.Kind() != '"' || t.String() != "env" || d.PeekKind() != '{' || !envPointer().MatchString(string(d.StackPointer())) {
+			continue
+		}
+		old, err := d.ReadValue()
+		var object []byte
+		if err == nil {
+			object, err = m.sealObject(old, template)
+		}
+		if err != nil {
+			return "", err
+		}
+		end := int(d.InputOffset())
+		out.WriteString(text[done:end-len(old)] + string(object))
+		done, m.changed = end, m.changed || !bytes.Equal(object, old)
+	}
+}
+
+// sealObject replaces the values in a JSON object of variables.
+func (m *sealing) sealObject(object []byte, template bool) (out []byte, err error) {
+	var env map[string]string
+	if err := json.Unmarshal(object, &env); err != nil {
+		return nil, err
+	}
+	sealed, err := m.seal(env, template)
+	if err != nil {
+		return nil, err
+	}
+	d, done := jsontext.NewDecoder(bytes.NewReader(object)), 0
+	_, _ = d.ReadToken() // here and below, the object is known to be valid
+	for d.PeekKind() == '"' {
+		t, _ := d.ReadToken()
+		name := t.String()
+		if value, _ := d.ReadValue(); sealed[name] != env[name] {
+			end := int(d.InputOffset())
+			out, done = appendString(append(out, object[done:end-len(value)]...), sealed[name]), end
+		}
+	}
+	return append(out, object[done:]...), nil
+}
