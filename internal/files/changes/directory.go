@@ -160,12 +160,16 @@ func (d *Directory) choose(ctx context.Context, c *change) (name, local string, 
 	if folder := shipped.FolderOf(c.Path); folder != "" {
 		return d.chooseAside(ctx, strings.TrimSuffix(folder, ".files"), c.Path[len(folder)+1:], versionOf(&c.Entry))
 	}
-	local = d.version(ctx, c.Path)
-	d.record.adopt(c.Path, local)
-	if local == absent && !d.outdated(c) || local == versionOf(&c.Entry) || local != absent && d.unedited(c, local) {
+	if local = d.version(ctx, c.Path); d.accepts(c, local) {
 		return c.Path, local, nil
 	}
 	return d.chooseAside(ctx, c.Owner(), c.Path, versionOf(&c.Entry))
+}
+
+// accepts reports whether a change may go to its own path, which has the given version.
+func (d *Directory) accepts(c *change, local string) bool {
+	d.record.adopt(c.Path, local)
+	return local == absent && !d.outdated(c) || local == versionOf(&c.Entry) || local != absent && d.unedited(c, local)
 }
 
 // chooseAside returns a path in the first of a job's folders in which it is free or has the given version, and the version that is there.

@@ -49,7 +49,7 @@ type fetcher struct {
 	written []Written
 	refused []string // entries that are not allowed
 	apart   []string // the databases and logs that pairDatabases has set aside
-	ownLogs []string // the logs of the local databases that stay in their place
+	rivaled []string // the databases of which this fetch sets a version aside
 	undone  []string // files of earlier jobs that the user has fetched, and then changed or deleted
 }
 
@@ -78,7 +78,7 @@ func Fetch(ctx context.Context, service entropy.Service, j *entropy.Job, dir str
 	return written, err
 }
 
-// contestedError reports paths of which a fetch has set all versions aside.
+// contestedError reports paths of which a fetch has set all the jobs' versions aside.
 type contestedError struct{ error }
 
 func (e contestedError) Unwrap() error { return e.error }
@@ -209,6 +209,9 @@ func (f *fetcher) run(ctx context.Context, j *entropy.Job, dir string) error {
 	if err == nil {
 		err = f.downloadAll(ctx, needed)
 	}
+	if err == nil {
+		err = f.settleDatabases(ctx)
+	}
 	if err = f.either(err, f.missing); err == nil && len(f.Only) == 0 {
 		f.dir.record.settle(j.ID)
 		if !f.Brief && len(f.dir.written)+len(f.dir.removed)+len(f.undone)+len(f.refused) == 0 {
@@ -218,6 +221,10 @@ func (f *fetcher) run(ctx context.Context, j *entropy.Job, dir string) error {
 	if len(contested) > 0 {
 		err = f.either(err, contestedError{entropy.Errorf(entropy.CodeConflict, "%s", shipped.Describe(contested)).
 			WithHint("give each job its own file, or copy the version that you want into place")})
+	}
+	if len(f.apart) > 0 {
+		err = f.either(err, contestedError{entropy.Errorf(entropy.CodeConflict, "your database has changed, so it was kept; the job's version is %s",
+			human.Some(f.apart, 5)).WithHint("to adopt that version, replace your database and its logs with those files")})
 	}
 	f.summarize()
 	return err
@@ -351,8 +358,6 @@ func (f *fetcher) summarize() {
 		f.Notef("warning: %s", text)
 	}
 	list("warning: job %s did not succeed, so its files may be incomplete", f.failed)
-	list("warning: your database has changed, so it was kept; the job's version is %s; to adopt it, copy it with any log", f.apart)
-	list("warning: before you adopt another version of a database, delete your %s, which would undo or damage it", f.ownLogs)
 	list("warning: files from before a crash or a power cut may be half written, so they are in %s", f.lost)
 	list("the files that only earlier attempts wrote are in %s", f.earlier)
 	if f.Brief {

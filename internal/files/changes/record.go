@@ -26,14 +26,16 @@ import (
 // Without it, a fetch takes earlier results for the user's edits, and keeps them.
 //
 // The lines "submitted ID MILLISECONDS" and "settled ID" track the directory's jobs. The line "directory ID" tells
-// a directory from an earlier one at the same path.
+// a directory from an earlier one at the same path. The line "applied RESULT DATABASE LOG" has the hash of a SQLite database
+// after its log is applied, and those of the two files.
 type record struct {
-	file   string
-	latest map[string]fetched
-	aside  map[[2]string]fetched // versions that went to a job's folder, by their own path and version
-	added  []byte
-	id     string // of the directory
-	newID  bool   // the file lacks that ID
+	file    string
+	latest  map[string]fetched
+	aside   map[[2]string]fetched // versions that went to a job's folder, by their own path and version
+	applied map[string][2]string  // the hashes of a database and its log, by that of their result
+	added   []byte
+	id      string // of the directory
+	newID   bool   // the file lacks that ID
 
 	jobs      []entropy.JobID         // in order of submission
 	submitted map[entropy.JobID]int64 // in Unix milliseconds, by this host's clock
@@ -51,7 +53,8 @@ type fetched struct {
 
 // readRecord loads the record of a directory, whose path must be absolute and free of links.
 func readRecord(dir string) *record {
-	r := &record{latest: map[string]fetched{}, aside: map[[2]string]fetched{}, submitted: map[entropy.JobID]int64{}, settled: map[entropy.JobID]bool{}}
+	r := &record{latest: map[string]fetched{}, aside: map[[2]string]fetched{}, submitted: map[entropy.JobID]int64{}, settled: map[entropy.JobID]bool{},
+		applied: map[string][2]string{}}
 	if cache, err := os.UserCacheDir(); err == nil {
 		r.file = filepath.Join(cache, "entropy", "changes", tree.Sum([]byte(dir)))
 	}
@@ -81,6 +84,8 @@ func (r *record) apply(line string) {
 		id := entropy.JobID(fields[1])
 		r.jobs = append(r.jobs, id)
 		r.submitted[id], _ = strconv.ParseInt(fields[2], 10, 64) // 0 means unknown
+	case len(fields) == 4 && fields[0] == "applied":
+		r.applied[fields[1]] = [2]string{fields[2], fields[3]}
 	case len(fields) == 6:
 		ended, err := strconv.ParseInt(fields[1], 10, 64)
 		if err != nil {
