@@ -81,7 +81,11 @@ func (d *directory) load(ctx context.Context) (err error) {
 
 func (d *directory) addDependencies(ctx context.Context) error {
 	var unseen *entropy.Job // a dependency that changed the submitter's directory after this job's snapshot was taken
-	for _, dependency := range shipped.Dependencies(&d.job.Spec) {
+	from, err := shipped.Inherited(ctx, d.Job, d.job)
+	if err != nil {
+		return err
+	}
+	for _, dependency := range from {
 		jobs, err := d.Jobs(ctx, dependency)
 		if err != nil {
 			return err
@@ -310,6 +314,11 @@ func (d *directory) reportUnseen(files []shipped.Entry) {
 		taken[d.start.Entries[i].Path] = true
 	}
 	d.start.Entries = append(d.start.Entries, slices.DeleteFunc(files, func(e shipped.Entry) bool { return taken[e.Path] })...)
+}
+
+// Job implements shipped.Store.
+func (d *directory) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
+	return d.jobs.Find(ctx, id)
 }
 
 // Jobs implements shipped.Store.

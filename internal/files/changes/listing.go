@@ -301,7 +301,15 @@ func (l *listing) addState(j *entropy.Job, t *entropy.Attempt, s *shipped.State)
 
 // addPredecessors lists the changes that a batch or --here job would have started with, if it saved none itself.
 func (l *listing) addPredecessors(ctx context.Context, j *entropy.Job) error {
-	for _, id := range predecessors(&j.Spec) {
+	from, err := shipped.Inherited(ctx, l.service.Job, j)
+	if err != nil {
+		return err
+	}
+	if j.Spec.RetryOf != "" {
+		from = slices.Insert(from, 0, entropy.Dependency{Job: j.Spec.RetryOf})
+	}
+	for _, d := range from {
+		id := d.Job
 		if l.added[id] || id == j.Spec.RetryOf && !shipped.Resumes(j) {
 			continue
 		}

@@ -17,6 +17,8 @@ import (
 
 // Store provides jobs and their files to a [Merge].
 type Store interface {
+	// Job returns a job or an array.
+	Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error)
 	// Jobs returns the job that a dependency refers to or, for an array, its members. Unsuccessful jobs include all their
 	// attempts.
 	Jobs(ctx context.Context, d entropy.Dependency) ([]*entropy.Job, error)
@@ -217,7 +219,11 @@ func shippedAt(j *entropy.Job) (at int64) {
 
 // addDependencies merges the directories that a job's dependencies saved, skipping those that no longer exist.
 func (m *Merge) addDependencies(ctx context.Context, j *entropy.Job) error {
-	for _, d := range Dependencies(&j.Spec) {
+	from, err := Inherited(ctx, m.Store.Job, j)
+	if err != nil {
+		return err
+	}
+	for _, d := range from {
 		if m.followed[d.Job] {
 			continue
 		}
@@ -236,8 +242,35 @@ func (m *Merge) addDependencies(ctx context.Context, j *entropy.Job) error {
 	return nil
 }
 
-// Dependencies returns the dependencies from which a job inherits its directory's contents. For a --here job those
-// are all, and the [Store] must leave out the jobs of other owners and directories.
+// Inherited returns the dependencies from which a job inherits its directory's contents. A retry that does not resume replaces the
+// earlier runs, whose files would contest its own. The caller must leave out the jobs of other owners and directories.
+func Inherited(ctx context.Context, find func(context.Context, entropy.JobID) (*entropy.Job, error), j *entropy.Job) ([]entropy.Dependency, error) {
+	from, replaced := Dependencies(&j.Spec), map[entropy.JobID]bool{}
+	for i := 0; i < len(from) && len(from) > 1; i++ {
+		clean, newer := false, j
+		for id := from[i].Job; id != "" && !replaced[id]; id = newer.Spec.RetryOf {
+			run, err := find(ctx, id)
+			if code := entropy.ErrorCode(err); code == entropy.CodeNotFound || code == entropy.CodeForbidden {
+				break
+			} else if err != nil {
+				return nil, err
+			}
+			if newer != j && run.Number >= newer.Number || run.Array != nil || !sharesFiles(run, j) { // submitted values of RetryOf can form a cycle
+				break
+			}
+			replaced[id], clean, newer = clean, clean || !Resumes(run), run
+		}
+	}
+	return slices.DeleteFunc(from, func(d entropy.Dependency) bool { return replaced[d.Job] }), nil
+}
+
+// sharesFiles reports whether j may get the changes of another job.
+func sharesFiles(other, j *entropy.Job) bool {
+	return Continues(&other.Spec) && SameDirectory(&other.Spec, &j.Spec) && other.TenantName() == j.TenantName() &&
+		(j.Spec.Here == nil || other.Principal == j.Principal)
+}
+
+// Dependencies returns the dependencies that may pass on their files. For a --here job those are all.
 func Dependencies(spec *entropy.JobSpec) (from []entropy.Dependency) {
 	if spec.Here != nil {
 		for i, d := range spec.After {

@@ -21,7 +21,7 @@ import (
 // chain holds the batch jobs that a new job depends on and whose files it needs. To see each other's files, the jobs
 // must either all run in the submit directory itself, or all run in shipped (uploaded) copies of it.
 type chain struct {
-	after []*entropy.Job // one per dependency; nil if that is not a batch job whose files are needed
+	after []*entropy.Job // one per dependency; nil if that is not a batch job
 	why   string         // why the chain requires shipping, for messages
 
 	// Each of these is a dependency that has the same submit directory as the new job, or nil if none fits.

@@ -53,26 +53,10 @@ func (b *batchJob) addImplied(ctx context.Context, service cli.Client, c *chain)
 			c.after, refs = append(c.after, up), append(refs, cli.JobRef(up))
 		}
 	}
-	c.dropReplaced()
 	if len(refs) > 0 && !b.trustsPath() {
 		b.inform("the job also continues with the files of job %s (a retry of a dependency, or an earlier job of this name)", human.Some(refs, 5))
 	}
 	return nil
-}
-
-// dropReplaced keeps the new job from getting the files of a run that a clean retry replaces. They would contest the retry's.
-func (c *chain) dropReplaced() {
-	replaced := map[entropy.JobID]bool{}
-	for _, up := range c.after {
-		if up != nil && up.Array == nil && !shipped.Resumes(up) {
-			replaced[up.Spec.RetryOf] = true
-		}
-	}
-	for i, up := range c.after {
-		if up != nil && replaced[up.ID] {
-			c.after[i] = nil
-		}
-	}
 }
 
 func (b *batchJob) dependsOn(id entropy.JobID) bool {
