@@ -37,6 +37,7 @@ func (s *System) Status(ctx context.Context) (entropy.Status, error) {
 	}
 	st.Counters["late_results"] = float64(s.tally.late)
 	s.tally.mu.Unlock()
+	_ = s.superseded.Subtract(ctx, s.jobs, st.Jobs) // the status must also work when the journal cannot be read; it then counts every run
 	for _, r := range s.lazyArrays.all() {
 		st.Jobs[r.state()] += int64(r.array.Unmade())
 	}

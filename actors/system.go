@@ -52,6 +52,7 @@ type System struct {
 	sessions  sessions
 
 	tally       *tally
+	superseded  jobdir.Superseded
 	retries     retryLevels
 	newMembers  *newMembers
 	lazyArrays  lazyArrays

@@ -9,7 +9,7 @@ type Ref struct {
 	// An array with an index means the latest run of that member; see [WithOriginal].
 	Text string
 	// Unique refuses a name that several jobs share, instead of choosing the caller's newest, and ignores schedules.
-	// It also refuses a member that was retried, unless Text is the ID of one run.
+	// The generated ID of a member then means that run, and its custom ID is refused if the member was retried.
 	Unique bool
 	// Optional accepts an ID that no job has, such as that of a pruned job. The result then has an ID but no job.
 	Optional bool

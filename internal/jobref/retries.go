@@ -39,7 +39,8 @@ func RetryIDs(ctx context.Context, s reruns.Source, j *entropy.Job, states []ent
 
 // latestRun returns what a reference of the form ARRAY.INDEX means, given the ID of that member.
 func (l *lookup) latestRun(ctx context.Context, ref string, id entropy.JobID) (entropy.JobID, error) {
-	if jobs.OriginalFrom(ctx) || l.unique && ref == string(id) || ArrayName(string(id)) == "" || IsNumber(ref) && !strings.ContainsAny(ref, "._") {
+	exact := l.unique && ref == string(id) // a listing prints this for the first run
+	if jobs.OriginalFrom(ctx) || exact && IsGenerated(ref) || ArrayName(string(id)) == "" || IsNumber(ref) && !strings.ContainsAny(ref, "._") {
 		return id, nil
 	}
 	member, err := l.Source.Job(ctx, id)
@@ -52,8 +53,8 @@ func (l *lookup) latestRun(ctx context.Context, ref string, id entropy.JobID) (e
 		return id, nil
 	case err != nil:
 		return "", err
-	case run != member && l.unique:
-		return "", entropy.Errorf(entropy.CodeConflict, "member %s was retried", ref).
+	case run != member && exact:
+		return "", entropy.Errorf(entropy.CodeConflict, "member %s was retried, and that is also the ID of its first run", ref).
 			WithHint("give %s for its first run, or %s for its latest", Of(member), Of(run))
 	case run != member:
 		l.note = strings.TrimPrefix(fmt.Sprintf("%s; member %s was retried; using its latest run, job %s", l.note, ref, Of(run)), "; ")

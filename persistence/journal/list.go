@@ -82,6 +82,18 @@ func (r *Reader) CountJobs(ctx context.Context, f entropy.JobFilter) (n int64, e
 	return n, err
 }
 
+// LabelValues returns the values that a label has, each with its number of jobs.
+func (r *Reader) LabelValues(ctx context.Context, key string) (map[string]int64, error) {
+	counts := make(map[string]int64)
+	err := r.with(ctx, func(c *conn) error {
+		return c.each(ctx, "SELECT value, count(*) FROM job_label WHERE key = ? GROUP BY value", []driver.Value{key}, func(row []driver.Value) error {
+			counts[str(row[0])] = num(row[1])
+			return nil
+		})
+	})
+	return counts, err
+}
+
 // eachMatch selects columns from the jobs that match a filter. An aggregate may yield several rows.
 func (r *Reader) eachMatch(ctx context.Context, f *entropy.JobFilter, columns string, each func([]driver.Value) error) error {
 	return r.snapshot(ctx, func(c *conn) error {

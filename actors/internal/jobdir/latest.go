@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
+	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
@@ -31,11 +34,13 @@ func (dir *Directory) Follow(ctx context.Context, j *entropy.Job) error {
 	return nil
 }
 
-// selectsRuns reports whether a request is about particular runs, so that its filter applies as it stands. A retry is
-// outside the tree of the job that it repeats.
+// selectsRuns reports whether a request is about particular runs, so that its filter applies as it stands. A job cannot see
+// retries, which are outside its tree.
 func selectsRuns(ctx context.Context, f *entropy.JobFilter) bool {
-	return jobs.OriginalFrom(ctx) || f.Number != 0 || f.Parent != "" || f.Ancestor != "" || f.Labels[jobs.LabelRetryOf] != ""
+	return jobs.OriginalFrom(ctx) || f.Number != 0 || f.Labels[jobs.LabelRetryOf] != "" || inTree(f) && core.PrincipalFrom(ctx).Role == core.RoleJob
 }
+
+func inTree(f *entropy.JobFilter) bool { return f.Parent != "" || f.Ancestor != "" }
 
 // maxRefills bounds the reads that fill one page after runs were left out.
 const maxRefills = 100
@@ -44,15 +49,15 @@ const maxRefills = 100
 type Lister = func(context.Context, entropy.JobFilter) (entropy.JobPage, error)
 
 // Latest returns a page of list without the finished runs that another run of their member supersedes. If the filter
-// has an array, each member's latest run takes the member's place, and has its index in Spec.Array.
+// has an array or a tree, each member's latest run takes the member's place, and has its index in Spec.Array.
 func (dir *Directory) Latest(ctx context.Context, f entropy.JobFilter, list Lister) (out entropy.JobPage, err error) {
 	if selectsRuns(ctx, &f) {
 		return list(ctx, f)
 	}
 	v, limit := dir.newView(), min(cmp.Or(f.Limit, 100), entropy.MaxBatch)
 	row := v.unlessSuperseded
-	if f.Array != "" {
-		a, err := v.array(ctx, f.Array)
+	if f.Array != "" || inTree(&f) {
+		a, err := v.selected(ctx, &f)
 		if err != nil {
 			return out, err
 		}
@@ -105,12 +110,13 @@ func fill(ctx context.Context, runs []*entropy.Job, n int, row rowFunc) (rows []
 	return rows, read, nil
 }
 
-// candidates returns a filter for the original members of f.Array whose latest run may match f.
+// candidates returns a filter for the jobs of f's array or tree whose latest run may match f.
 func candidates(f entropy.JobFilter) entropy.JobFilter {
 	if len(f.States) > 0 {
 		f.States = append(slices.Clip(f.States), entropy.Failed, entropy.Canceled)
 	}
-	return entropy.JobFilter{Array: f.Array, Tenant: f.Tenant, States: f.States, Limit: f.Limit, Cursor: f.Cursor, OmitEnv: f.OmitEnv}
+	return entropy.JobFilter{Array: f.Array, Parent: f.Parent, Ancestor: f.Ancestor, Tenant: f.Tenant, States: f.States,
+		Limit: f.Limit, Cursor: f.Cursor, OmitEnv: f.OmitEnv}
 }
 
 // CountLatest corrects n, the number of runs that f selects, to the number that [Directory.Latest] lists.
@@ -119,8 +125,8 @@ func (dir *Directory) CountLatest(ctx context.Context, f entropy.JobFilter, n in
 		return n, nil
 	}
 	v := dir.newView()
-	if f.Array != "" {
-		a, err := v.array(ctx, f.Array)
+	if f.Array != "" || inTree(&f) {
+		a, err := v.selected(ctx, &f)
 		if err != nil || len(a.latest) == 0 {
 			return n, err
 		}
@@ -162,6 +168,11 @@ type arrayRuns struct {
 	original   entropy.JobID                   // the array that this one retries, or its own ID
 	latest     map[entropy.JobID]entropy.JobID // by the IDs of the members that were retried
 	superseded map[entropy.JobID]bool          // those members, and their other retries
+	ended      map[entropy.State]int64         // counts the superseded runs that have ended
+}
+
+func newArrayRuns(id entropy.JobID) *arrayRuns {
+	return &arrayRuns{id, make(map[entropy.JobID]entropy.JobID), make(map[entropy.JobID]bool), make(map[entropy.State]int64)}
 }
 
 func (dir *Directory) newView() *view {
@@ -173,7 +184,7 @@ func (v *view) array(ctx context.Context, id entropy.JobID) (*arrayRuns, error) 
 	if a := v.arrays[id]; a != nil {
 		return a, nil
 	}
-	a := &arrayRuns{id, make(map[entropy.JobID]entropy.JobID), make(map[entropy.JobID]bool)}
+	a := newArrayRuns(id)
 	v.arrays[id] = a
 	record, err := v.dir.Array(ctx, id)
 	if err != nil || record == nil {
@@ -188,12 +199,86 @@ func (v *view) array(ctx context.Context, id entropy.JobID) (*arrayRuns, error) 
 	}
 	for _, m := range members {
 		a.latest[m.Original.ID] = m.Current.ID
+		a.ended[m.Original.State]++
 		for runs := []entropy.JobID{m.Original.ID}; len(runs) > 0; runs = runs[1:] {
 			a.superseded[runs[0]], runs = runs[0] != m.Current.ID, append(runs, next[runs[0]]...)
 			delete(next, runs[0]) // submitted values of RetryOf can form a cycle
 		}
 	}
+	for _, j := range retries {
+		if a.superseded[j.ID] && j.State.Terminal() {
+			a.ended[j.State]++
+		}
+	}
 	return a, err
+}
+
+// selected returns the runs of f's array or, without one, of all arrays in its tree. In a tree, latest runs count as superseded
+// too, because they appear in the places of their members.
+func (v *view) selected(ctx context.Context, f *entropy.JobFilter) (*arrayRuns, error) {
+	if f.Array != "" {
+		return v.array(ctx, f.Array)
+	}
+	all, seen := newArrayRuns(""), make(map[entropy.JobID]bool)
+	failed, err := v.dir.runs(ctx, entropy.JobFilter{Parent: f.Parent, Ancestor: f.Ancestor, Tenant: f.Tenant,
+		States: []entropy.State{entropy.Failed, entropy.Canceled}})
+	for _, j := range failed {
+		if j.Spec.Array == nil || j.Spec.RetryOf != "" || seen[j.Spec.Array.Of] {
+			continue
+		}
+		a, err := v.array(ctx, j.Spec.Array.Of)
+		if err != nil {
+			return nil, err
+		}
+		seen[j.Spec.Array.Of] = true
+		maps.Copy(all.latest, a.latest)
+		for id := range a.superseded { // its keys are all runs of the retried members
+			all.superseded[id] = true
+		}
+	}
+	return all, err
+}
+
+// Superseded counts the finished runs that listings leave out. Its zero value is ready, and it is safe for concurrent use.
+type Superseded struct {
+	mu     sync.Mutex
+	key    [3]int64 // the numbers of failed jobs, canceled jobs and retries for which counts is valid
+	counts map[entropy.State]int64
+}
+
+// Subtract corrects the numbers of all runs by state, so that each member counts once, as its latest run.
+func (s *Superseded) Subtract(ctx context.Context, dir *Directory, states map[entropy.State]int64) error {
+	key := [3]int64{states[entropy.Failed], states[entropy.Canceled]}
+	r, ok := dir.Journal.(runReader)
+	if !ok || key[0]+key[1] == 0 || jobs.OriginalFrom(ctx) {
+		return nil
+	}
+	arrays, err := r.LabelValues(ctx, jobs.LabelRetryOf)
+	if err != nil {
+		return err
+	}
+	for _, n := range arrays {
+		key[2] += n
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if key != s.key {
+		counts := make(map[entropy.State]int64)
+		for id := range arrays {
+			a, err := dir.newView().array(ctx, entropy.JobID(id))
+			if err != nil {
+				return err
+			}
+			for state, n := range a.ended {
+				counts[state] += n
+			}
+		}
+		s.key, s.counts = key, counts
+	}
+	for state, n := range s.counts {
+		states[state] = max(0, states[state]-n) // the journal may be ahead of the caller's numbers
+	}
+	return nil
 }
 
 // unlessSuperseded is the [rowFunc] for a listing of any jobs. Unfinished runs always stay, so that they can be stopped.
@@ -229,9 +314,9 @@ func (v *view) originalArray(ctx context.Context, j *entropy.Job) (entropy.JobID
 	return j.OriginalArray(), nil
 }
 
-// inPlaceOfMember returns the [rowFunc] for the original members of f.Array.
+// inPlaceOfMember returns the [rowFunc] for the jobs of f's array or tree.
 func (v *view) inPlaceOfMember(a *arrayRuns, f entropy.JobFilter) rowFunc {
-	f.Array = ""
+	f.Array, f.Parent, f.Ancestor = "", "", ""
 	return func(ctx context.Context, j *entropy.Job) (*entropy.Job, error) {
 		if id := a.latest[j.ID]; id != "" {
 			run, err := v.dir.Journal.Job(ctx, id)
@@ -243,6 +328,8 @@ func (v *view) inPlaceOfMember(a *arrayRuns, f entropy.JobFilter) rowFunc {
 				pages.OmitEnv(run)
 			}
 			j = run
+		} else if a.superseded[j.ID] {
+			return nil, nil
 		}
 		if !f.Selects(j) {
 			return nil, nil

@@ -73,6 +73,7 @@ func (dir *Directory) replacedMembers(ctx context.Context, whole *entropy.Job) (
 // runReader is a [Journal] that can list jobs without replaying them; see journal.Journal.Runs.
 type runReader interface {
 	Runs(ctx context.Context, f entropy.JobFilter) ([]*entropy.Job, error)
+	LabelValues(ctx context.Context, key string) (map[string]int64, error)
 }
 
 // runs returns the jobs that f selects. They may have only the fields that a [runReader] sets.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/spf13/cobra"
+
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
@@ -27,6 +29,13 @@ func ExactJobRef(ctx context.Context, s Client, j *entropy.Job) string {
 		return "'#" + ref + "'"
 	}
 	return ref
+}
+
+// WithOriginal adds --original to a command, and passes it on in the command's context.
+func WithOriginal(c *cobra.Command) *cobra.Command {
+	original := c.Flags().Bool("original", false, "use an array's original members instead of their latest runs")
+	c.PreRun = func(c *cobra.Command, _ []string) { c.SetContext(jobs.WithOriginal(c.Context(), *original)) }
+	return c
 }
 
 // ResolveJob returns the ID of the job or array that ref names; see [jobs.Ref]. A generated ID without an index is returned

@@ -135,7 +135,7 @@ func filesRemoveCommand(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&yes, "yes", false, "also discard files that a worker has not delivered yet; without it their jobs are skipped")
 	c.Flags().BoolVar(&unused, "unused", false, "delete uploads that no job uses, such as those of a refused job")
 	c.Flags().StringVar(&tenant, "tenant", "", "with --unused, delete those of `TENANT` instead of your own")
-	return a.Command(c, func(ctx context.Context, args []string) error {
+	return a.Command(cli.WithOriginal(c), func(ctx context.Context, args []string) error {
 		if unused == (len(args) > 0) || tenant != "" && !unused {
 			return cli.Usagef("give either jobs or --unused; --tenant applies only to --unused")
 		}
@@ -154,8 +154,10 @@ func filesRemoveCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if ids, err = addRetries(ctx, client, ids); err != nil {
-			return err
+		if !jobs.OriginalFrom(ctx) {
+			if ids, err = addRetries(ctx, client, ids); err != nil {
+				return err
+			}
 		}
 		return deleteFiles(ctx, a, client, ids, yes)
 	})

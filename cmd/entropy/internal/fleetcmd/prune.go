@@ -208,7 +208,7 @@ func retentionRemoveCommand(a *cli.App) *cobra.Command {
 
 func pinCommand(a *cli.App, name, short string, pin bool) *cobra.Command {
 	c := &cobra.Command{Use: name + " JOB…", Short: short, Args: cli.Argument(1, -1, "JOB")}
-	return a.ClientCommand(c, func(ctx context.Context, client cli.Client, args []string) error {
+	return a.ClientCommand(cli.WithOriginal(c), func(ctx context.Context, client cli.Client, args []string) error {
 		resolve := a.ResolveJobs
 		if !pin { // retention may delete the job at once
 			resolve = a.ResolveJobsToDelete

@@ -34,7 +34,7 @@ func artifactsCommand(a *cli.App) *cobra.Command {
 	var which attemptFlags
 	attemptFlag := func(c *cobra.Command) *cobra.Command {
 		c.Flags().IntVar(&which.attempt, "attempt", 0, "use the files of the unsuccessful attempt with this `NUMBER`")
-		return withOriginal(c)
+		return cli.WithOriginal(c)
 	}
 	ls := a.Command(attemptFlag(&cobra.Command{
 		Use:     "ls JOB",

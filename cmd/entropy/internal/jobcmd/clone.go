@@ -20,7 +20,7 @@ func cloneCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "clone JOB [flags] [-- ARGV…]", Short: "Submit a copy of a job, with changes", Long: cloneLong,
 		Example: "  entropy clone 17 --gpus 2 --name bigger", Args: cli.Argument(1, -1, "a job ID")}
 	f.Register(c.Flags())
-	return a.Command(withOriginal(c), func(ctx context.Context, args []string) error { return clone(ctx, a, c.Flags(), &f, args) })
+	return a.Command(cli.WithOriginal(c), func(ctx context.Context, args []string) error { return clone(ctx, a, c.Flags(), &f, args) })
 }
 
 // jobToChange looks up the first argument. Any others must follow "--".

@@ -26,7 +26,7 @@ func explainCommand(a *cli.App) *cobra.Command {
 		Long:  explainLong,
 		Args:  cli.Argument(1, -1, "the ID of a job or an action"),
 	}
-	return a.Command(withOriginal(c), func(ctx context.Context, args []string) error {
+	return a.Command(cli.WithOriginal(c), func(ctx context.Context, args []string) error {
 		service, ids, err := cli.ConnectJobs(ctx, a, args)
 		if err != nil || len(ids) == 0 {
 			return err

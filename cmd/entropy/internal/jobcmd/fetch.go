@@ -48,7 +48,7 @@ func FetchCommand(a *cli.App, batchDir BatchDirectory) *cobra.Command {
 	c.Flags().StringVarP(&f.dir, "output-dir", "O", "", "write the files to `DIR` (default: the job's directory)")
 	c.Flags().StringArrayVar(&f.only, "only", nil, "fetch only this `PATH`, directory or pattern, such as '**/*.csv' (repeatable)")
 	c.Flags().BoolVar(&f.list, "list", false, "list the files with their sizes, and write nothing")
-	return a.Command(withOriginal(c), f.run)
+	return a.Command(cli.WithOriginal(c), f.run)
 }
 
 // fetchRun is one run of the fetch command.

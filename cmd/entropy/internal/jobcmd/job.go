@@ -30,7 +30,7 @@ func jobCommand(a *cli.App) *cobra.Command {
 			"last error, waiting and rejected messages, and timers." + cli.RefsHelp,
 		Args: cli.Argument(1, 1, "a job ID"),
 	}
-	return a.Command(withOriginal(c), func(ctx context.Context, args []string) error {
+	return a.Command(cli.WithOriginal(c), func(ctx context.Context, args []string) error {
 		err := ShowJob(ctx, a, args[0])
 		if (args[0] == "ls" || args[0] == "list") && entropy.ErrorCode(err) == entropy.CodeNotFound {
 			return entropy.Errorf(entropy.CodeNotFound, "job %s not found", args[0]).WithHint("to list jobs, run: entropy jobs")

@@ -77,7 +77,7 @@ func jobsCommand(a *cli.App) *cobra.Command {
 	}
 	f.register(c.Flags())
 	t.register(c)
-	return a.Command(withOriginal(c), func(ctx context.Context, _ []string) error {
+	return a.Command(cli.WithOriginal(c), func(ctx context.Context, _ []string) error {
 		switch table, err := t.resolve(a); {
 		case err != nil:
 			return err
@@ -99,7 +99,7 @@ func psCommand(a *cli.App) *cobra.Command {
 	}
 	f.register(c.Flags())
 	c.Flags().BoolVarP(&all, "all", "a", false, "list finished jobs too")
-	return a.Command(withOriginal(c), func(ctx context.Context, _ []string) error {
+	return a.Command(cli.WithOriginal(c), func(ctx context.Context, _ []string) error {
 		if !all && len(f.states) == 0 {
 			for _, s := range entropy.States {
 				if !s.Terminal() {

@@ -55,7 +55,7 @@ func logsCommand(a *cli.App) *cobra.Command {
 	s.Int64Var(&f.tail, "tail", 0, "print only the last `BYTES` bytes (for lines, use -n)")
 	s.BoolVar(&f.whole, "whole", false, "exit with 5 for incomplete output even on a terminal")
 	s.BoolVar(&f.raw, "raw", false, "do not escape control sequences on a terminal")
-	return a.Command(withOriginal(c), func(ctx context.Context, args []string) error {
+	return a.Command(cli.WithOriginal(c), func(ctx context.Context, args []string) error {
 		if s.Changed("lines") {
 			f.lines = lines
 		}

@@ -4,19 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"github.com/spf13/cobra"
-
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
-
-// withOriginal adds --original to a command, and passes it on in the command's context.
-func withOriginal(c *cobra.Command) *cobra.Command {
-	original := c.Flags().Bool("original", false, "use an array's original members instead of their latest runs")
-	c.PreRun = func(c *cobra.Command, _ []string) { c.SetContext(jobs.WithOriginal(c.Context(), *original)) }
-	return c
-}
 
 // SampleMember returns a member of an array in the first of the states that has one. It falls back to the first member.
 func SampleMember(ctx context.Context, service cli.Client, array *entropy.Job, states ...entropy.State) (entropy.JobID, error) {

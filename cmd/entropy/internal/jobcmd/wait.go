@@ -39,7 +39,7 @@ func waitCommand(a *cli.App) *cobra.Command {
 		Args:    cli.Argument(1, -1, "a job ID"),
 	}
 	cli.DurationVar(c.Flags(), &o.timeout, "timeout", 0, "stop waiting after `DURATION` and exit with 8 (default: no limit)")
-	return a.Command(withOriginal(c), func(ctx context.Context, args []string) error {
+	return a.Command(cli.WithOriginal(c), func(ctx context.Context, args []string) error {
 		if err := cli.NotNegative(map[string]time.Duration{"timeout": o.timeout}); err != nil {
 			return err
 		}
