@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"time"
 
@@ -31,11 +33,13 @@ const (
 	mountBytes = 8 << 20
 )
 
-// mounts reports whether the job's files should be mounted instead of copied.
+// mounts reports whether the supervisor provides the job's files, so that the agent need not copy them. It mounts them or, without
+// root, reuses the copies of an array's members.
 func (n *Node) mounts(spec *entropy.JobSpec) bool {
 	files, size := inputTotals(spec)
 	large := files >= mountFiles || size >= mountBytes || takesInputsFromJobs(spec)
-	return large && workspace.CanMount()
+	reused := runtime.GOOS == "linux" && spec.Array != nil && !spec.HasInputs() && spec.Image == "" && spec.Pool == nil
+	return large && (workspace.CanMount() || reused && os.Geteuid() != 0)
 }
 
 // takesInputsFromJobs reports whether a job has a dependency from --input-from.

@@ -41,7 +41,8 @@
 // # Reuse between runs
 //
 // If a run leaves no trace, later runs reuse its pipes and cgroup (slot.go), and jobs of the same owner reuse its
-// directories (spares.go). A temporary account is reused only within an array.
+// directories (spares.go). A temporary account is reused only within an array. So is the copy of a project on a worker
+// without root, after the changes of its last run are undone (copies.go).
 //
 // The calls of a Python pool with reuse share processes (interpreter.go). A call's result is therefore reported while
 // its interpreter lives on, unless the call crashed or was stopped.

@@ -106,6 +106,7 @@ type Engine struct {
 	root     *workspace.Root
 	slots    *slots
 	spares   *spares
+	copies   *copies
 	groups   *cgroups // nil if cgroups are unavailable
 	children *children
 	parent   *parent
@@ -199,6 +200,7 @@ func openEngine(state string, log *slog.Logger, by processTracker) (*Engine, err
 		return nil, err
 	}
 	e.spares = &spares{root: e.root, users: e.users, log: log}
+	e.copies = &copies{dir: filepath.Join(state, "copies"), log: log}
 	if e.null, err = os.Open(os.DevNull); err != nil {
 		return nil, err
 	}
@@ -212,6 +214,7 @@ func openEngine(state string, log *slog.Logger, by processTracker) (*Engine, err
 	if err := e.recover(); err != nil {
 		return nil, fmt.Errorf("clean up after the previous supervisor: %w", err)
 	}
+	e.copies.clear()
 	if e.watch, err = deadline.NewWatch(); err != nil {
 		return nil, err
 	}
@@ -416,6 +419,7 @@ func (e *Engine) remover() {
 		case <-hourly.C:
 			e.root.KeepTemp()
 		case id := <-e.removal:
+			e.copies.keep(id, e.root.Dir(id))
 			if err := e.spares.remove(id); err != nil {
 				e.log.Warn("cannot remove a workspace", slog.Any("error", err))
 			}
@@ -477,6 +481,7 @@ func (e *Engine) Close() error {
 		e.groups.close()
 	}
 	e.spares.clear()
+	e.copies.clear()
 	e.root.Close()
 	e.users.Close()
 	e.names.Close()

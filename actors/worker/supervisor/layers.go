@@ -18,21 +18,27 @@ func (p *place) readPlan() (err error) {
 	if spec := &p.item.Assignment.Spec; spec.HasInputs() || spec.NeedsTrees() {
 		p.plan, err = p.dir.Plan()
 	}
+	if p.reusesCopy = p.plan.MountWorkdir && p.plan.Inputs == "" && p.item.array() != "" && p.item.As.Worker() && !workspace.CanMount(); p.reusesCopy {
+		p.plan.MountWorkdir = false
+	}
 	return err
 }
 
 // mountLayers mounts the job's cached project and inputs as overlays, unless the agent has already copied them into the
 // workspace. If mounting fails, it copies them instead.
-func (p *place) mountLayers() error {
+func (p *place) mountLayers() (err error) {
 	plan, as := &p.plan, &p.item.As
+	if p.reusesCopy {
+		p.project, err = p.e.copies.fill(p.dir, plan, p.item.array())
+		return err
+	}
 	if !plan.MountWorkdir && !plan.MountInputs {
 		return nil
 	}
 	if plan.MountWorkdir {
 		p.upper, _ = os.OpenRoot(p.dir.Scratch()) // without it, the search for changes reads the whole project
 	}
-	err := p.mount(plan)
-	if err == nil {
+	if err = p.mount(plan); err == nil {
 		p.mounted = time.Now()
 		return nil
 	}
@@ -48,6 +54,14 @@ func (p *place) mountLayers() error {
 		plan.MountWorkdir, plan.MountInputs = false, false
 	}
 	return err
+}
+
+// touched returns the paths outside which the working directory still has the job's layers, or nil if that is not known.
+func (p *place) touched() map[string]bool {
+	if p.project != nil {
+		return p.project.touched(p.dir.Scratch())
+	}
+	return workspace.Touched(p.upper, &p.plan)
 }
 
 // moveTemp puts TMPDIR into a workspace that will be mounted, because files cannot be renamed between mounts. In a

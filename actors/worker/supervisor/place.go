@@ -32,6 +32,9 @@ type place struct {
 	plan  workspace.Plan
 	upper *os.Root // see workspace.Touched; may be nil
 
+	reusesCopy bool         // its working directory comes from the pool of copies
+	project    *projectCopy // that directory
+
 	temp       string // the run's TMPDIR
 	setupTemp  string // its setup's TMPDIR, which like the environment is outside any overlay
 	homeDir    string // see makeHome

@@ -122,7 +122,7 @@ func (s *results) listChanges(x *spool.Exit, placed time.Time) (err error) {
 	start := s.directory.copy.Start()
 	start.Placed, start.Continued, start.Aliases = placed, here || s.item.inCopy(), append(s.directory.view.Paths(), s.place.shared)
 	if s.place.plan.Project != "" {
-		start.Touched = workspace.Touched(s.place.upper, &s.place.plan)
+		start.Touched = s.place.touched()
 	}
 	start.Committed = func(dir string) { committed = append(committed, dir) }
 	start.Incomplete = func(problem string) { s.directory.copy.FailIfIncomplete(c, problem) }

@@ -302,7 +302,9 @@ func (r *run) listResults(x *spool.Exit, prepared time.Time) {
 	if err := s.collect(x); err != nil {
 		r.broken(&x.Completion, err)
 	}
-	s.listUndeclared(x, prepared)
+	if s.listUndeclared(x, prepared); r.place.project != nil && !r.tree.killed { // a killed process may still be writing
+		r.e.copies.offer(x.ID(), r.place.project)
+	}
 }
 
 // runProgram starts the run's program, and waits until its processes are gone.

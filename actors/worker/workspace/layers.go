@@ -47,8 +47,8 @@ type Plan struct {
 	Inputs  Layer `json:"inputs,omitempty"`
 	// InWorkdir means that the layers also appear in the working directory, with Inputs on top.
 	InWorkdir bool `json:"in_workdir,omitempty"`
-	// MountWorkdir and MountInputs select the directories that the supervisor must mount. The agent has already copied
-	// the files into the others.
+	// MountWorkdir and MountInputs select the directories that the supervisor must mount, or else fill. The agent has
+	// already copied the files into the others.
 	MountWorkdir bool `json:"mount_workdir,omitempty"`
 	MountInputs  bool `json:"mount_inputs,omitempty"`
 

@@ -9,7 +9,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobdir"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/warm"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
@@ -79,7 +81,8 @@ func (v *View) changedIn(dir string) (paths []string) {
 		entries, err := jobfs.List(dir)
 		for _, e := range entries {
 			path, budget := filepath.Join(dir, e.Name()), max(maxSearched/len(entries), 10)
-			isWorkspace := !childkey.Generated(fmt.Sprintf("%.36s", e.Name())).IsZero() || within(v.Workspace.Path(), path)
+			isWorkspace := !childkey.Generated(fmt.Sprintf("%.36s", e.Name())).IsZero() || warm.IsInterpreter(entropy.AssignmentID(e.Name())) ||
+				within(v.Workspace.Path(), path)
 			if e.Name()[0] != '.' && !isWorkspace && path != v.dir && changedSince(path, v.Placed, budget) {
 				paths = append(paths, path)
 			}

@@ -1,4 +1,4 @@
-// Package pristine detects whether a job has modified a directory in any way.
+// Package pristine detects whether a job has modified a directory in any way, and resets the copies of projects.
 package pristine
 
 import (
@@ -24,9 +24,11 @@ type status struct {
 	modified, changed unix.Timespec
 }
 
-func statusOf(dir string) (status, bool) {
+func statusOf(dir string) (status, bool) { return statusAt(unix.AT_FDCWD, dir) }
+
+func statusAt(fd int, name string) (status, bool) {
 	var st unix.Stat_t
-	err := unix.Lstat(dir, &st)
+	err := unix.Fstatat(fd, name, &st, unix.AT_SYMLINK_NOFOLLOW)
 	return status{st.Ino, int(st.Mode), st.Uid, st.Gid, st.Mtim, st.Ctim}, err == nil
 }
 
