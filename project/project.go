@@ -51,9 +51,6 @@ type lister func(context.Context, string, snapshot.Options) (*snapshot.Snapshot,
 
 func upload(ctx context.Context, service entropy.Service, dir string, o Options, list lister) (*entropy.Tree, []string, error) {
 	s, err := list(ctx, dir, snapshot.Options{Links: o.Links, CacheDir: snapshot.DefaultCacheDir()})
-	if err == nil {
-		err = s.CheckDecided()
-	}
 	if err != nil {
 		return nil, nil, err
 	}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import logging
 import os
 import posixpath
@@ -44,28 +45,6 @@ def _invalid(message: str, hint: str = "") -> InvalidRequest:
     return InvalidRequest(message, hint, "invalid")
 
 
-def _is_lfs_pointer(entry: Entry) -> bool:
-    """A pointer has a version, a hash and a size, so its length rules out most files without opening them."""
-    if not entry.info or not 120 <= entry.info.st_size <= 150:
-        return False
-    with open(entry.local, "rb") as f:
-        return f.read(150).startswith(b"version https://git-lfs.github.com/spec/v1")
-
-
-def _empty_submodules(entries: list[Entry]) -> list[str]:
-    """Returns the shipped directories that a .gitmodules file names, and that are empty here."""
-    empty = []
-    for entry in entries:
-        if entry.info and posixpath.basename(entry.path) == ".gitmodules":
-            with open(entry.local, encoding="utf-8", errors="replace") as f:
-                names = re.findall(r'(?m)^\s*path\s*=\s*"?(.*?)"?\s*$', f.read())
-            for name in names:
-                path, local = posixpath.join(posixpath.dirname(entry.path), name), os.path.join(os.path.dirname(entry.local), name)
-                if any(e[:2] == ("d", path) for e in entries) and os.path.isdir(local) and not os.listdir(local):
-                    empty.append(path)
-    return empty
-
-
 def _holds_fetched_copies(local: str, name: str) -> bool:
     """Reports whether an entry is a job-NUMBER.files directory that a fetch made."""
     if not re.fullmatch(r"job-[^/]*\.files", name):
@@ -99,18 +78,11 @@ class Listing:
                 rules = [r for r in rules if not r.own and (r.negated or r.dotted or ignore.KEY_NAME.match(posixpath.basename(r.text)))]
             self.omissions = Omissions(self._root, self._prefix, project)
             self._walk(_Place(self._root, "", rules, self._root, "", ()))
-            pointers = [e.path for e in self.entries if project and _is_lfs_pointer(e)]
-            submodules = _empty_submodules(self.entries) if project else []
         except OSError as e:
             raise _invalid(f"{e.filename or directory} cannot be read: {e.strerror or e}", "specify a readable local directory") from None
         if self._hidden:
             log.warning("the hidden entries of your home directory are not shipped: %s; to ship one, add !PATH to .entropyignore",
                         some(self._hidden))
-        if submodules:
-            log.warning("uninitialized submodules are shipped empty: %s; run git submodule update --init --recursive if the job needs them",
-                        some(submodules))
-        if pointers:
-            log.warning("Git LFS pointers are shipped in place of their content: %s; run git lfs pull if the job needs it", some(pointers))
         if self._undecided:
             raise _invalid(
                 "the project has links that point outside it: " + ", ".join(self._undecided[:10]),
@@ -149,7 +121,10 @@ class Listing:
     def _is_log_of_shipped(self, name: str) -> bool:
         """Reports whether a file is a log of a shipped SQLite or DuckDB database, which is incomplete without it."""
         found = DATABASE_LOG.fullmatch(name)
-        database = next((e for e in self.entries if e.path == found[1] and e.info), None) if found and found[2] != "-shm" else None
+        if not found or found[2] == "-shm":
+            return False
+        since = itertools.takewhile(lambda e: e.path.startswith(found[1]), reversed(self.entries))  # a directory's entries are sorted
+        database = next((e for e in since if e.path == found[1] and e.info), None)
         if not database:
             return False
         with open(database.local, "rb") as f:

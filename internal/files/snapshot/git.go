@@ -1,12 +1,10 @@
 package snapshot
 
 import (
-	"bytes"
 	"cmp"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -42,29 +40,6 @@ func pathIn(file, prefix string) string {
 		return name
 	}
 	return filepath.Join(filepath.Dir(file), name)
-}
-
-var submodulePath = regexp.MustCompile(`(?m)^\s*path\s*=\s*"?(.*?)"?\s*$`)
-
-// emptySubmodules returns the paths in a .gitmodules file that are empty directories.
-func emptySubmodules(file string) (names []string) {
-	text, _ := smallfile.Read(file) // the upload reports an unreadable file
-	for _, match := range submodulePath.FindAllStringSubmatch(string(text), -1) {
-		if list, err := os.ReadDir(filepath.Join(filepath.Dir(file), match[1])); err == nil && len(list) == 0 {
-			names = append(names, match[1])
-		}
-	}
-	return names
-}
-
-// isLFSPointer reports whether a file stands for content that Git LFS has not fetched. A pointer has a version, a
-// hash and a size, so its length rules out most files without opening them.
-func isLFSPointer(local string, size int64) bool {
-	if size < 120 || size > 150 {
-		return false
-	}
-	text, err := smallfile.Read(local)
-	return err == nil && bytes.HasPrefix(text, []byte("version https://git-lfs.github.com/spec/v1"))
 }
 
 // checkoutOf returns the top of the Git checkout that contains dir, and the names on the way from there to dir. Outside a

@@ -166,29 +166,6 @@ func TestOnlyEntropyignoreReachesIntoASubmodule(t *testing.T) {
 	wantShipped(t, dir, []string{"sub/lib"})
 }
 
-func TestLFSPointersGetANote(t *testing.T) {
-	dir, pointer := t.TempDir(), "version https://git-lfs.github.com/spec/v1\noid sha256:"+strings.Repeat("0", 64)+"\nsize 12345\n"
-	write(t, dir, map[string]string{"model.pt": pointer, "text": strings.ToUpper(pointer)})
-	for _, note := range wantShipped(t, dir, []string{"model.pt", "text"}) {
-		if !strings.Contains(note, ": model.pt; run git lfs pull") {
-			t.Errorf("got the note %q", note)
-		}
-	}
-}
-
-func TestUninitializedSubmodulesGetANote(t *testing.T) {
-	dir := t.TempDir()
-	write(t, dir, map[string]string{".gitmodules": "[submodule \"a\"]\r\n\tpath = a b\r\n[submodule \"c\"]\r\n\tpath = c\r\n", "c/file": ""})
-	if err := os.Mkdir(dir+"/a b", 0o755); err != nil {
-		t.Fatal(err)
-	}
-	for _, note := range wantShipped(t, dir, []string{".gitmodules", "c/file"}) {
-		if !strings.Contains(note, ": a b; run git submodule update") {
-			t.Errorf("got the note %q", note)
-		}
-	}
-}
-
 // In random ignore files most patterns are shadowed by others, so this test gives each pattern its own directory.
 func TestEachUnusualPatternMatchesAsInGit(t *testing.T) {
 	g, dir, files := generator{t: t}, t.TempDir(), map[string]string{}

@@ -96,8 +96,7 @@ func (w *walker) differf(format string, args ...any) {
 	}
 }
 
-// Project lists a project directory. It omits ignored files, .git and installed environments. Call
-// [Snapshot.CheckDecided] before uploading it or an input.
+// Project lists a project directory. It omits ignored files, .git and installed environments.
 func Project(ctx context.Context, dir string, o Options) (*Snapshot, error) {
 	return list(ctx, dir, o, true)
 }
@@ -143,8 +142,6 @@ func list(ctx context.Context, dir string, o Options, project bool) (*Snapshot, 
 	if err := w.walk(top); err != nil {
 		return nil, err
 	}
-	w.noteLFSPointers()
-	w.noteEmptySubmodules()
 	err = w.checkLinks()
 	w.noteOmissions()
 	return w.Snapshot, err
@@ -156,8 +153,12 @@ func (s *Snapshot) Entries() []tree.Entry { return s.manifest.Entries }
 // Totals returns the number of files and their bytes.
 func (s *Snapshot) Totals() (files int, size int64) { return s.manifest.Totals() }
 
-// Hash reads the files that have changed since they were last hashed, and packs the small ones.
+// Hash reads the files that have changed since they were last hashed, and packs the small ones. It fails as
+// [Snapshot.CheckDecided] does, so no undecided directory is uploaded.
 func (s *Snapshot) Hash(ctx context.Context) error {
+	if err := s.CheckDecided(); err != nil {
+		return err
+	}
 	s.hashes.load()
 	entries := s.manifest.Entries
 	err := tree.Parallel(ctx, len(entries), runtime.GOMAXPROCS(0), func(ctx context.Context, i int) (err error) {

@@ -20,7 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// walker lists a directory. It reads only the files that decide what is ignored, .gitmodules, and possible Git LFS pointers.
+// walker lists a directory. It reads only the files that decide what is ignored, and the headers of databases.
 type walker struct {
 	*Snapshot
 	ctx     context.Context
@@ -305,38 +305,6 @@ func (w *walker) choice(at *place, name string, dangling bool) string {
 		return Ship
 	}
 	return w.options.Links[""]
-}
-
-// noteLFSPointers warns of a project's files whose content Git LFS has not fetched.
-func (w *walker) noteLFSPointers() {
-	var pointers []string
-	for i, e := range w.manifest.Entries {
-		if w.project && e.Kind == tree.File && isLFSPointer(w.sources[i].local, e.Size) {
-			pointers = append(pointers, e.Path)
-		}
-	}
-	if len(pointers) > 0 {
-		w.notef("Git LFS pointers are shipped in place of their content: %s; run git lfs pull if the job needs it", human.Some(pointers, 3))
-	}
-}
-
-// noteEmptySubmodules warns of a project's submodules that Git has not checked out.
-func (w *walker) noteEmptySubmodules() {
-	var empty []string
-	for i, e := range w.manifest.Entries {
-		if !w.project || e.Kind != tree.File || path.Base(e.Path) != ".gitmodules" {
-			continue
-		}
-		for _, name := range emptySubmodules(w.sources[i].local) {
-			name = path.Join(path.Dir(e.Path), name)
-			if slices.ContainsFunc(w.manifest.Entries, func(shipped tree.Entry) bool { return shipped.Path == name }) {
-				empty = append(empty, name)
-			}
-		}
-	}
-	if len(empty) > 0 {
-		w.notef("uninitialized submodules are shipped empty: %s; run git submodule update --init --recursive if the job needs them", human.Some(empty, 3))
-	}
 }
 
 // checkLinks returns an error if symlinks point outside the project and the user has not chosen what to do with them.
