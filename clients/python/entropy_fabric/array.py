@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import time
 from concurrent import futures
 from pathlib import Path
@@ -11,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Optional,
 from . import files
 from .download import CONCURRENCY
 from .ends import Ends
-from .errors import Conflict
+from .errors import Conflict, JobFailed
 from .fetch import fetch
 from .job import FRESH, Expected, Job
 from .logs import WAIT
@@ -25,8 +24,6 @@ if TYPE_CHECKING:
     from .pool import JobFuture
 
 BATCH = 1000  # jobs of one call
-
-log = logging.getLogger("entropy_fabric")
 
 
 def index_of(member: Job) -> int:
@@ -105,13 +102,11 @@ class JobArray(Sequence[Job]):
         return [job.result() for job in self._jobs]
 
     def download(self, directory: "str | os.PathLike[str]", names: Optional[Iterable[str]] = None) -> List[Path]:
-        """Downloads each job's artifacts into a subdirectory named after its index. A warning is
-        logged if results are missing."""
+        """Downloads each job's artifacts into a subdirectory named after its index. It then raises
+        JobFailed if a member did not succeed, or Conflict if one is unfinished."""
         names = None if names is None else [names] if isinstance(names, str) else list(names)
         jobs = self._latest()
         missing = [index for index, job in zip(self._indexes, jobs) if job.state != "succeeded"]
-        if missing:
-            log.warning("the results of %d of %d members of array %s are missing: %s", len(missing), len(jobs), self.id, ", ".join(missing[:10]))
         wanted: Dict[Path, files.Wanted] = {}
         late: List[Conflict] = []
         with futures.ThreadPoolExecutor(CONCURRENCY) as threads:
@@ -124,6 +119,9 @@ class JobArray(Sequence[Job]):
         paths = files.save(self._client.transport, wanted)
         if late:
             raise late[0]
+        if missing:
+            error = JobFailed if all(job.state in ("succeeded", "failed", "canceled") for job in jobs) else Conflict
+            raise error(f"the results of {len(missing)} of {len(jobs)} members of array {self.id} are missing: {', '.join(missing[:10])}")
         return paths
 
     def fetch(self, directory: "str | os.PathLike[str] | None" = None) -> List[Path]:

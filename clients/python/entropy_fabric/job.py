@@ -362,8 +362,12 @@ class Job:
 
     def download(self, directory: "str | os.PathLike[str]", names: Optional[Iterable[str]] = None, attempt: int = 0) -> List[Path]:
         """Downloads the named artifacts, or all of them, into a directory and returns their
-        paths. Each file is verified against its SHA-256. Raises Conflict if they wait on a worker."""
-        return files.save(self._client.transport, self._downloads(Path(directory), names, attempt))
+        paths. Each file is verified against its SHA-256. Raises Conflict if they wait on a worker,
+        and JobFailed if the job did not succeed and no attempt is given."""
+        wanted = self._downloads(Path(directory), names, attempt)
+        if not attempt and self.state in ("failed", "canceled"):
+            raise JobFailed(f"job {self.id} did not succeed", "for the files that it left, call fetch(), or download() with attempt=", job=self)
+        return files.save(self._client.transport, wanted)
 
     def _downloads(self, directory: Path, names: Union[str, Iterable[str], None], attempt: int = 0) -> Dict[Path, files.Wanted]:
         if not attempt:

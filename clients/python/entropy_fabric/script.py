@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 
 from . import ndarrays, runner
 from .content import Blob
+from .errors import InvalidRequest
 
 log = logging.getLogger("entropy_fabric")
 
@@ -38,8 +39,8 @@ class Variable(NamedTuple):
 class Generation:
     """The variables that calls have used since the script last changed one. It is not thread-safe."""
 
-    def __init__(self, number: int = 0, warned: bool = False) -> None:
-        self.number, self._warned = number, warned
+    def __init__(self, number: int = 0) -> None:
+        self.number = number
         self._sent: dict[tuple[type | None, str], Variable] = {}
         self._names: dict[type, set[str]] = {}
         self._rehashed: list[tuple[type | None, str]] = []
@@ -52,17 +53,17 @@ class Generation:
             self._rehashed = [key for key, variable in pickler.sent.items() if 0 < variable.size <= REHASHED and key[1] != "_abc_impl"]
 
     def successor(self, pickler: Any) -> Generation | None:
-        """Returns the next generation if a pickled call needs one."""
+        """Returns the next generation if a pickled call needs one. Refuses one that would rewind a random generator."""
         if not (name := self._changed(pickler)):
             return None
         generator = next((key[1] for key, old in self._sent.items() if _is_generator(old.value) and pickler.sent.get(key) == old), None)
-        if generator and not self._warned:
-            log.warning("the script has changed %s, so the random generator %s starts over and calls repeat its numbers; "
-                        "pass each call a seed as an argument", name, generator)
-        elif self.number + 1 == WARN_AT:
+        if generator:
+            raise InvalidRequest(f"the script has changed {name}, so the random generator {generator} would start over and repeat its numbers",
+                                 "pass each call a seed as an argument", "invalid")
+        if self.number + 1 == WARN_AT:
             log.warning("the script keeps changing variables that calls use, such as %s. Each change resets all their variables, "
                         "including random generators, and repeats any initializer; pass such a value as an argument", name)
-        return Generation(self.number + 1, self._warned or bool(generator))
+        return Generation(self.number + 1)
 
     def _changed(self, pickler: Any) -> str | None:
         for key, old in self._sent.items():

@@ -55,11 +55,6 @@ def check_arrived(client: Client, job: Job) -> None:
             if d.get("pending") and d.get("problem"):
                 raise Conflict(f"job {job.id}: {d['problem']}", "then download it again", "conflict")
         await_files(client, job)
-        for number in [a["number"] for a in job.info.get("attempts") or () if a.get("artifacts")][-1:]:
-            log.warning("job %s was canceled; to get its artifacts, call its download() with attempt=%d", job.id, number)
-    elif job.state == "failed":
-        for number in [a["number"] for a in job.refresh().info.get("attempts") or () if a.get("artifacts")][-1:]:
-            log.warning("job %s failed; to get its artifacts, call its fetch(), or its download() with attempt=%d", job.id, number)
     elif job.state in ("assigned", "running"):
         for cause in job.explain().causes:
             if cause.code == "disk_space":

@@ -11,7 +11,7 @@ from unittest import mock
 
 from fabric import PATIENCE, PROGRAM, Fabric
 
-from entropy_fabric import Client, InvalidRequest, trees
+from entropy_fabric import Client, InvalidRequest, JobFailed, trees
 
 lab: Fabric
 client: Client
@@ -217,9 +217,9 @@ class TestProjects(unittest.TestCase):
             retry={"max_attempts": 1},
         )
         self.assertEqual(sweep.wait(PATIENCE).states(), {"succeeded": 2, "failed": 1})
-        with self.assertLogs("entropy_fabric", "WARNING") as logged:
+        with self.assertRaisesRegex(JobFailed, "1 of 3 members"):
             sweep.download(self.outside / "early")
-        self.assertIn("1 of 3 members", logged.output[0])
+        self.assertEqual(len(list(self.outside.glob("early/*/out"))), 2)
         self.write({"train.sh": "tool $1 > out"})
         self.assertEqual([job.item for job in sweep.retry(project=self.project, mem="64MiB")], [1])
         self.assertEqual(client.submit(["sh", "-c", "cat sweep/*/out"], input_from=sweep).result(PATIENCE), "0\n1\n2\n")

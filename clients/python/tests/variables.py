@@ -91,7 +91,6 @@ with client.pool(reuse=True, python=sys.executable, max_workers=1) as pool:
         assert pool.submit(function).result() == function(), change
 with client.pool(reuse=True, python=sys.executable, max_tasks_per_child=1) as pool:
     assert len(set(pool.map(lambda _: random(), range(2)))) == 2
-with client.pool(reuse=True, python=sys.executable) as pool, unittest.TestCase().assertLogs("entropy_fabric") as logged:
+with client.pool(reuse=True, python=sys.executable) as pool, unittest.TestCase().assertRaisesRegex(entropy_fabric.InvalidRequest, "GENERATOR would start over"):
     for SETTINGS["epoch"] in range(3):
         pool.submit(lambda: (SETTINGS, GENERATOR.random())).result()
-assert sum("random generator GENERATOR starts over" in line for line in logged.output) == 1, logged.output
