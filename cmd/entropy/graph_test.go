@@ -127,7 +127,7 @@ func TestGraphUsage(t *testing.T) {
 func TestSubmitScript(t *testing.T) {
 	b := newBench(t)
 	path := write(t, filepath.Join(t.TempDir(), "train.sh"), "#!/bin/bash\n# A comment.\n#ENTROPY --gpus 1 --run-timeout 2h\n\n"+
-		"#ENTROPY --name 'two words' --env A=1 --env \"B=x y\" # why\n#ENTROPYX --nonsense\necho hi\n#ENTROPY --gpus 4\n")
+		"#ENTROPY --name 'two words' --env A=1 --env \"B=x y\" # why\n#ENTROPYX --nonsense\necho hi\n##ENTROPY --gpus 4\n")
 	if code := b.run("submit", "--id", "s", "--gpus", "2", "--env", "C=3", path, "--fold", "3"); code != 0 {
 		t.Fatal(b.stderr.String())
 	}

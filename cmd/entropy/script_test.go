@@ -34,7 +34,7 @@ func TestScriptsFromElsewhere(t *testing.T) {
 				return s.Spec.Name == "train" && s.Spec.Queue == "gpu" && s.Spec.Resources["cpu"] == 8*entropy.Unit && s.Spec.Resources["gpu"] == entropy.Unit &&
 					s.Spec.Resources["mem"] == 32<<30*entropy.Unit && s.Spec.RunTimeout.D() == 12*time.Hour && strings.Contains(s.Spec.Command[2], "PBS_JOBID")
 			}, []string{"job.sh:5: #PBS -j oe is ignored"}},
-		"behind set": {"#!/bin/sh\nset -eu\nexport A=1\n#ENTROPY --gpus 1\nmodule load cuda\nB=2\n#ENTROPY --name x\necho hi\n#ENTROPY --name y\n",
+		"behind set": {"#!/bin/sh\nset -eu\nexport A=1\n#ENTROPY --gpus 1\nmodule load cuda\nB=2\n#ENTROPY --name x\ncat <<END\n#ENTROPY --name y\nEND\n",
 			func(s *entropy.Submission) bool {
 				return s.Spec.Resources["gpu"] == entropy.Unit && s.Spec.Name == "x"
 			}, []string{"job.sh:9: #ENTROPY is ignored because"}},

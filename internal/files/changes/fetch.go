@@ -97,7 +97,7 @@ func (f *fetcher) fetch(ctx context.Context, j *entropy.Job, dir string) error {
 		return err
 	}
 	if f.omitted {
-		defer f.Notef("job %[1]s also has artifacts; to download them, run: entropy fetch %[1]s", ref(j))
+		defer f.listRoutine("job %[1]s also has artifacts; to download them, run: entropy fetch %[1]s", []string{ref(j)})
 	}
 	if j.Array == nil && reruns.Unsuccessful(j) && !f.Brief {
 		f.noteUnsuccessful(ctx, j)

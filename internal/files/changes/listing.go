@@ -231,7 +231,7 @@ func (l *listing) addAttempts(ctx context.Context, j *entropy.Job, failedMember 
 				l.earlier = append(l.earlier, moveToAttempt(&s, j, &t, "")...)
 			} else if failedMember {
 				s.SetFailedAside(j)
-			} else if slices.ContainsFunc(s.Entries, unfinished) && !slices.Contains(l.failed, name) {
+			} else if !l.Brief && slices.ContainsFunc(s.Entries, unfinished) && !slices.Contains(l.failed, name) {
 				l.failed = append(l.failed, name)
 			}
 			l.addState(j, &t, &s)

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -41,7 +43,9 @@ type App struct {
 	failure int  // exit code from the command's FailsWith annotation; if 0, the code depends on the error
 	started bool // the command has started; earlier errors are usage errors
 
-	last string // see NoteLast
+	last     string   // see NoteLast
+	remarks  []string // see Remarkf
+	remarked bool     // see PrintRemarks
 
 	uniqueNames bool // refuse every job name that several jobs share
 
@@ -51,7 +55,7 @@ type App struct {
 
 // Run executes one command line and returns the exit code. It prints any error to stderr, in up to three lines.
 func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
-	a.started, a.last = false, ""
+	a.started, a.last, a.remarks, a.remarked = false, "", nil, false
 	defer func() {
 		if a.last != "" {
 			a.Notef("%s", a.last)
@@ -134,6 +138,22 @@ func (a *App) Printf(format string, args ...any) error {
 // Notef writes a message for the user to stderr.
 func (a *App) Notef(format string, args ...any) {
 	fmt.Fprintf(a.Stderr, "entropy: "+format+"\n", args...)
+}
+
+// Remarkf adds a clause to the one line that describes a submission. The line is dropped if the submission is refused first.
+func (a *App) Remarkf(format string, args ...any) {
+	if text := Printable(fmt.Sprintf(format, args...)); !slices.Contains(a.remarks, text) {
+		a.remarks = append(a.remarks, text)
+	}
+}
+
+// PrintRemarks writes that line to stderr, unless it is empty. It reports whether the command has printed such a line.
+func (a *App) PrintRemarks() bool {
+	if len(a.remarks) > 0 {
+		a.Notef("%s", strings.Join(a.remarks, "; "))
+		a.remarks, a.remarked = nil, true
+	}
+	return a.remarked
 }
 
 // NoteLast sets a message that is written to stderr after everything else, including the command's error.

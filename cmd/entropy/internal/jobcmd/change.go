@@ -99,6 +99,9 @@ func retryCommand(a *cli.App) *cobra.Command {
 		return nil
 	}
 	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
+		if err := submit.RefuseStdin(a); err != nil && !slices.Contains(args, "-") {
+			return err
+		}
 		if dash := c.ArgsLenAtDash(); dash > 0 {
 			return retryInBulk(ctx, a, r, &f, args[:dash], args[dash:])
 		}

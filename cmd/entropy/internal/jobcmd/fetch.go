@@ -215,15 +215,17 @@ func printFiles(a *cli.App, dir string, written []changes.Written) error {
 	return nil
 }
 
-// noteChanges tells the submitter of a finished job how to fetch its changes.
-func noteChanges(a *cli.App, j *entropy.Job) {
-	if j.Array != nil && j.Spec.Project != nil || len(j.Deliveries()) > 0 {
+// noteChanges tells the submitter of a finished job how to fetch its changes, and reports whether it has any.
+func noteChanges(a *cli.App, j *entropy.Job) bool {
+	changed := j.Array != nil && j.Spec.Project != nil || len(j.Deliveries()) > 0
+	if changed {
 		where := ""
 		if j.Spec.Project != nil && projectDir(j) == "" {
 			where = " in the project's directory"
 		}
 		a.Notef("to get the files that job %[1]s wrote, run%[2]s: entropy fetch %[1]s", cli.JobRef(j), where)
 	}
+	return changed
 }
 
 // awaitArtifacts waits for the artifacts of a canceled job, or the files of a batch job, and returns its new record.

@@ -3,6 +3,7 @@ package jobcmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -93,6 +94,9 @@ func FetchBriefly(ctx context.Context, a *cli.App, service cli.Client, j *entrop
 	}
 	if err == nil || changes.Doubtful(err) && !lenient {
 		return fetchOutcome(err)
+	}
+	if errors.As(err, new(changes.PartialError)) { // the caller reports the failed members
+		return nil
 	}
 	cause, _ := cli.Describe(err)
 	if changes.Doubtful(err) {

@@ -106,13 +106,16 @@ func submitJob(ctx context.Context, a *cli.App, f *submit.Flags, wait waitFlags,
 		}
 		return err
 	}
-	if j, err := service.Job(ctx, result.ID); err == nil {
-		a.Notef("waiting for job %[1]s; follow its output with: entropy logs -f %[1]s", cli.JobRef(j))
+	o, ref := WaitOptions{timeout: wait.timeout, fetch: shipped.IsHere(&sub.Spec), Quiet: true}, string(result.ID)
+	if j, err := service.Job(ctx, result.ID); err == nil { // WaitFor retries, and reports a lasting error
+		ref = cli.JobRef(j)
 		warnIfUnrunnable(ctx, a, service, j)
-	} else { // WaitFor retries, and reports a lasting error
-		a.Notef("waiting for job %[1]s; follow its output with: entropy logs -f %[1]s", result.ID)
 	}
-	return WaitFor(ctx, a, service, []entropy.JobID{result.ID}, WaitOptions{timeout: wait.timeout, fetch: shipped.IsHere(&sub.Spec), Quiet: true})
+	if o.status = "waiting for job " + ref + "; follow its output with: entropy logs -f " + ref; !a.PrintRemarks() {
+		a.Notef("%s", o.status)
+		o.status = ""
+	}
+	return WaitFor(ctx, a, service, []entropy.JobID{result.ID}, o)
 }
 
 // submitFile submits the jobs of a job file atomically and prints their IDs in file order.

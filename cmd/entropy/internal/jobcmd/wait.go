@@ -55,6 +55,7 @@ func waitCommand(a *cli.App) *cobra.Command {
 type WaitOptions struct {
 	timeout time.Duration // 0 means no limit
 	fetch   bool          // bring the files of the only job into the current directory
+	status  string        // shown on a terminal until the wait ends
 	Quiet   bool          // print nothing to stdout
 
 	NoEstimate bool // do not print when the job should end
@@ -86,7 +87,9 @@ func WaitFor(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.
 	defer w.notes.print()
 	bar := newTally(a, len(ids))
 	defer bar.clear()
-	w.bar, w.estimateDue = bar, !o.NoEstimate
+	if w.bar, w.estimateDue = bar, !o.NoEstimate && (bar != nil || !o.Quiet); bar != nil && o.status != "" {
+		bar.say(o.status)
+	}
 	open := ids
 	if len(ids) > 1 && connect.IsJobToken(a.Env(jobs.EnvToken)) {
 		if open, err = w.inOrder(ctx, ids); err != nil {
@@ -224,17 +227,12 @@ func (w *waiter) end(j *entropy.Job) error {
 		w.bar.clear()
 		w.a.Notef("job %s: %s", cli.JobRef(j), note)
 	}
-	if w.quiet {
-		if n := len(j.Artifacts); n > 0 && j.State == entropy.Succeeded && j.Spec.Batch == nil { // sbatch fetches a batch job's files itself
-			ref := cli.JobRef(j)
-			w.a.Notef("job %s produced %s; download with: entropy artifacts get %s -O job-%s", ref, human.Count(n, "artifact"), ref, ref)
-		}
-		if w.bar.clear(); !w.fetch {
-			noteChanges(w.a, j)
+	if w.bar.clear(); w.quiet {
+		if ref := cli.JobRef(j); !w.fetch && !noteChanges(w.a, j) && len(j.Artifacts) > 0 && j.State == entropy.Succeeded {
+			w.a.Notef("job %s produced %s; download with: entropy artifacts get %s -O job-%s", ref, human.Count(len(j.Artifacts), "artifact"), ref, ref)
 		}
 		return nil
 	}
-	w.bar.clear()
 	if shipped.Continues(&j.Spec) || j.Spec.Project == nil && j.State == entropy.Succeeded {
 		defer noteChanges(w.a, j)
 	}
@@ -280,17 +278,21 @@ func causeOf(j *entropy.Job, usual string) string {
 	return cli.Printable(strings.TrimLeft(strings.TrimPrefix(j.Message, usual), "; "))
 }
 
-// verdict returns the final message when some job did not succeed.
+// verdict returns the final message when some job did not succeed. It does not repeat how the job ended if end has printed that.
 func (w *waiter) verdict(total int) string {
 	j := w.bad[0]
-	text := fmt.Sprintf("job %s %s (see: %s)", cli.JobRef(j), EndOf(j), diagnosis(j, cli.JobRef(j), w.original))
+	ref := cli.JobRef(j)
+	text := fmt.Sprintf("for the details of job %s, see: %s", ref, diagnosis(j, ref, w.original))
+	if w.quiet || w.a.Global.Output != cli.OutputText {
+		text = fmt.Sprintf("job %s %s (see: %s)", ref, EndOf(j), diagnosis(j, ref, w.original))
+	}
 	if s := &j.Spec; s.Batch == nil && s.Retry.MaxAttempts == 0 && !s.Retry.NoRetry && !s.AllowsRetry() && j.Reason == entropy.ReasonExit {
 		text += "; it had one attempt, and --max-attempts allows more"
 	}
 	if total == 1 {
 		return text
 	}
-	return fmt.Sprintf("%d of %d jobs did not succeed; the first: %s", len(w.bad), total, text)
+	return fmt.Sprintf("%d of %d jobs did not succeed; %s", len(w.bad), total, text)
 }
 
 // diagnosis returns the command that shows why a job did not succeed.

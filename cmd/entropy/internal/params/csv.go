@@ -18,7 +18,9 @@ import (
 var (
 	separatorLine = lazyregexp.New(`^(?i)"?sep=([,;\t|])"?\n`) // Excel's
 	notInName     = lazyregexp.New(`[^\pL\pN_]+`)
-	annotation    = lazyregexp.New(`^(?i)((grand )?totals?|sum|average|-):?$|^[\[(][^\d\])]{1,12}[\])]$`) // such as Total or (ms)
+	totalLabel    = lazyregexp.New(`^((?i:(grand )?totals?)|Sum|Average):?$`)
+	unit          = lazyregexp.New(`^[\[(][^\d\])]{1,12}[\])]$`) // such as (ms)
+	number        = lazyregexp.New(`^-?\.?\d`)
 	decimalComma  = lazyregexp.New(`^-?[\d.]+,\d+([eE][-+]?\d+)?$`)
 	spacedCells   = lazyregexp.New(`^"[^"]*" +[^\s,;|]`) // as R's write.table writes them
 )
@@ -35,8 +37,8 @@ type row struct {
 	cells []string
 }
 
-// ReadCSV returns the columns of a table whose first row names them. It calls notef for names that it changes, for
-// row labels that it ignores, and for values that a program is likely to misread.
+// ReadCSV returns the columns of a table whose first row names them. It calls notef for names that it changes, and for
+// row labels that it ignores.
 func ReadCSV(r io.Reader, notef func(format string, args ...any)) ([]entropy.Param, error) {
 	in, err := textfile.NewReader(r, textfile.Options{})
 	if err != nil {
@@ -62,10 +64,8 @@ func ReadCSV(r io.Reader, notef func(format string, args ...any)) ([]entropy.Par
 	if err := noteRowLabels(header, rows, notef); err != nil {
 		return nil, err
 	}
-	for _, r := range []row{rows[0], rows[len(rows)-1]} {
-		if i := slices.IndexFunc(r.cells, annotation().MatchString); i >= 0 && isOnlyAnnotation(rows, i) {
-			notef("warning: line %d has %.40q and runs as a job; remove it if it holds units or totals", r.line, r.cells[i])
-		}
+	if err := checkEnds(rows); err != nil {
+		return nil, err
 	}
 	return columns(header, rows, notef)
 }
@@ -91,15 +91,22 @@ func noteRowLabels(header row, rows []row, notef func(format string, args ...any
 	return nil
 }
 
-// isOnlyAnnotation reports whether exactly one of several cells of a column looks like a unit or the label of a total.
-func isOnlyAnnotation(rows []row, column int) bool {
-	n := 0
-	for _, r := range rows {
-		if annotation().MatchString(r.cells[column]) {
-			n++
+// checkEnds refuses a first row of units, and a last row of totals.
+func checkEnds(rows []row) error {
+	if len(rows) < 2 {
+		return nil
+	}
+	first, last := rows[0], rows[len(rows)-1]
+	for k := range min(len(first.cells), len(last.cells)) {
+		earlier := func(r row) bool { return k < len(r.cells) && totalLabel().MatchString(r.cells[k]) }
+		if unit().MatchString(first.cells[k]) && number().MatchString(last.cells[k]) {
+			return invalid("line %d has the unit %.40q", first.line, first.cells[k]).WithHint("remove that row, or move it down if it is a job")
+		}
+		if totalLabel().MatchString(last.cells[k]) && !slices.ContainsFunc(rows[:len(rows)-1], earlier) {
+			return invalid("line %d has %.40q, like a row of totals", last.line, last.cells[k]).WithHint("remove that row, or move it up if it is a job")
 		}
 	}
-	return n == 1 && len(rows) > 1
+	return nil
 }
 
 func columns(header row, rows []row, notef func(format string, args ...any)) (table []entropy.Param, err error) {
@@ -120,9 +127,6 @@ func columns(header row, rows []row, notef func(format string, args ...any)) (ta
 		}
 		if p.Name != title {
 			notef("the column %.80q is the parameter {%s}", title, p.Name)
-		}
-		if i := slices.IndexFunc(p.Values, decimalComma().MatchString); i >= 0 {
-			notef("warning: line %d: the job gets %s=%s with its comma; if that is a number, save the file with decimal points", rows[i].line, p.Name, p.Values[i])
 		}
 		table = append(table, p)
 	}
@@ -169,8 +173,13 @@ func readRows(text string) (rows []row, err error) {
 			return nil, invalid("%v", err).WithHint(`put a value that contains quotes in quotes, and double its own: "a ""b"" c"`)
 		}
 		for k := range cells {
-			if line, column := in.FieldPos(k); cells[k] != "" && lines[line-1][column-1] != '"' {
-				cells[k] = strings.TrimSpace(cells[k])
+			line, column := in.FieldPos(k)
+			if cells[k] == "" || lines[line-1][column-1] == '"' {
+				continue
+			}
+			if cells[k] = strings.TrimSpace(cells[k]); decimalComma().MatchString(cells[k]) {
+				return nil, invalid("line %d has %.40s, with a decimal comma", line, cells[k]).
+					WithHint("save the file with decimal points, or put the value in quotes to pass it on with its comma")
 			}
 		}
 		if line, _ := in.FieldPos(0); strings.Join(cells, "") != "" {

@@ -33,7 +33,7 @@ The job runs in the current directory, with your environment. If the workers do 
 share that directory, it is shipped, and entropy fetch or --wait brings the job's
 files back. --ship and --shared choose without asking the workers.
 
-Options that have no effect are named in a warning. See docs/jobs/slurm.md.`
+Options that have no effect are named in a note. See docs/jobs/slurm.md.`
 
 // slurmCommand returns a command that parses Slurm's options. They are registered with pflag only for help and shell
 // completion, because pflag does not support abbreviations.
@@ -86,8 +86,8 @@ func sbatchCommand(a *cli.App) *cobra.Command {
 }
 
 // submit submits the script and prints the job's number. Some tools merge stdout and stderr, and parse the number from
-// either the first line or the last word. So if the streams are merged, submit prints the number first, then any
-// warnings, and then a closing note that ends with the number.
+// either the first line or the last word. So if the streams are merged, submit prints the number first, and
+// ends any notes with it.
 func (b *batchJob) submit(ctx context.Context, args []string) error {
 	a, held := b.a, new(bytes.Buffer)
 	if b.brief = isMerged(a); b.brief {
@@ -106,9 +106,11 @@ func (b *batchJob) submit(ctx context.Context, args []string) error {
 		}
 		err = a.Printf(format, b.ref)
 	}
-	if _, _ = io.Copy(a.Stderr, bytes.NewReader(held.Bytes())); held.Len() > 0 && b.id != "" {
-		a.Notef("these notes are about job %s", b.ref)
+	notes := held.String()
+	if notes != "" && b.id != "" && !strings.HasSuffix(notes, " "+b.ref+"\n") {
+		notes = strings.TrimSuffix(notes, "\n") + "; this is job " + b.ref + "\n"
 	}
+	_, _ = io.WriteString(a.Stderr, notes)
 	return err
 }
 
@@ -127,6 +129,7 @@ func isMerged(a *cli.App) bool {
 // deliver submits the job. If the control plane rejects the mail address, it submits the job without notification.
 func (b *batchJob) deliver(ctx context.Context) error {
 	began := b.a.Now()
+	b.a.PrintRemarks()
 	service, result, err := b.send(ctx)
 	if code := entropy.ErrorCode(err); b.mails && (code == entropy.CodeInvalid || code == entropy.CodeNotFound || code == entropy.CodeForbidden) {
 		refusal := entropy.AsError(err).Message
@@ -144,22 +147,16 @@ func (b *batchJob) deliver(ctx context.Context) error {
 		return nil
 	}
 	b.service, b.id, b.ref = service, result.ID, cli.RefOf(ctx, service, result.ID)
-	if err := b.refuseReusedKey(); err != nil {
+	if err = b.refuseReusedKey(); err == nil {
+		err = b.checkRepeat(ctx, result.Created)
+	}
+	if err != nil {
 		b.id = "" // the job belongs to an earlier submission
 		return err
-	}
-	if err := b.noteRepeat(ctx, result.Created); err != nil {
-		b.a.Notef("warning: cannot compare the job with earlier submissions: %v", err)
 	}
 	if result.Created {
 		b.warnOfOldOutput(began)
 		b.recordCopy(began)
-	}
-	if queue := b.sub.Spec.Queue; queue != "" && queue != jobs.DefaultQueue && !b.brief {
-		policy, err := service.Policy(ctx)
-		if _, known := policy.Queues[queue]; err == nil && !known {
-			b.inform("the lab has not defined the partition %s, so it is a queue without limits that every worker serves", queue)
-		}
 	}
 	if shipped.Is(&b.sub.Spec) && !b.script.Options.Has("wait") && b.sub.Spec.Console == nil {
 		b.a.Notef("when the job has ended, get its output and files with: entropy fetch %s", b.ref)

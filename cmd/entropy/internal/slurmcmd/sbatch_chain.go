@@ -53,7 +53,11 @@ func (b *batchJob) joinChain(ctx context.Context) (*chain, error) {
 		if up.Spec.Batch != nil && d.Into == "" {
 			c.after[i] = up
 		} else if up.Spec.Here != nil && !ranInPlace(up) {
-			b.a.Notef("warning: job %s was shipped with --here, so this job gets only those of its files that you have fetched", cli.JobRef(up))
+			if d.Into == "" && !up.State.Terminal() && dirid.ModeOf(&up.Spec) == dirid.InCopy && up.Spec.Here.Dir.Path == spec.Batch.Dir.Path {
+				return nil, cli.Usagef("job %s was shipped with --here, so this job would start without its files", cli.JobRef(up)).
+					WithHint("submit this job with entropy submit --here --after %s, or after you have fetched them", cli.JobRef(up))
+			}
+			b.a.Remarkf("job %s was shipped with --here, so this job gets only those of its files that you have fetched", cli.JobRef(up))
 		}
 	}
 	if err := b.addImplied(ctx, service, c); err != nil {
@@ -204,12 +208,12 @@ func (b *batchJob) takeResults(c *chain) error {
 		}
 		switch ref := cli.JobRef(up); {
 		case !b.sameDirectory(up) || up.TenantName() != cmp.Or(spec.Tenant, up.TenantName()):
-			b.a.Notef("warning: this job will not see the files that job %s writes, because they differ in their directory or tenant", ref)
+			b.a.Remarkf("this job will not see the files that job %s writes, because they differ in their directory or tenant", ref)
 		case ranInPlace(up):
 			return cli.Usagef("job %s runs in the directory itself, so a copy that is shipped now would lack its files", ref).
 				WithHint("submit both jobs with --ship, or this one when job %s has ended", ref)
 		case !shipped.Is(spec) && up.State.Terminal():
-			b.a.Notef("warning: job %s ran in a copy; this job sees its files only after entropy fetch %[1]s", ref)
+			b.a.Remarkf("job %s ran in a copy; this job sees its files only after entropy fetch %[1]s", ref)
 		case !shipped.Is(spec):
 			return cli.Usagef("job %s was shipped, so the directory itself will lack its files", ref).WithHint("use --ship, and not --shared")
 		case up.FilesDeletedAt != nil:

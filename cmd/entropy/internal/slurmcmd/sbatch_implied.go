@@ -47,7 +47,7 @@ func (b *batchJob) addImplied(ctx context.Context, service cli.Client, c *chain)
 			return err
 		case ranInPlace(up), b.outer != nil && up.Parent() != b.outer.ID: // the directory already has this job's files
 		case up.FilesDeletedAt != nil:
-			b.a.Notef("warning: the files of job %s were deleted, so this job gets only those that you have fetched", cli.JobRef(up))
+			b.a.Remarkf("the files of job %s were deleted, so this job gets only those that you have fetched", cli.JobRef(up))
 		default:
 			spec.After = append(spec.After, entropy.Dependency{Job: id, On: jobs.OnEnd})
 			c.after, refs = append(c.after, up), append(refs, cli.JobRef(up))
@@ -83,7 +83,7 @@ func (b *batchJob) namesakes(ctx context.Context, service cli.Client) (ids []ent
 			continue
 		}
 		if len(ids) == maxNamesakes {
-			b.a.Notef("warning: this job gets the files of only the last %d ended jobs of its name; fetch the others first", maxNamesakes)
+			b.a.Remarkf("this job gets the files of only the last %d ended jobs of its name; fetch the others first", maxNamesakes)
 			break
 		}
 		if shipped.Is(&j.Spec) {

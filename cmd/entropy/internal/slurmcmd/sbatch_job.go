@@ -78,7 +78,7 @@ func (b *batchJob) prepareScript(ctx context.Context, args []string) (err error)
 	}
 	for _, option := range b.given.Names() {
 		if why := submit.UnusableForSbatch(option); why != "" {
-			b.a.Notef("--%s is ignored; %s", option, why)
+			b.a.Remarkf("--%s is ignored (%s)", option, why)
 		}
 	}
 	if err := b.prepare(ctx, path, name, args); err != nil {
@@ -163,7 +163,21 @@ func (b *batchJob) prepare(ctx context.Context, path, name string, args []string
 			return err
 		}
 	}
+	b.notePartition(ctx)
 	return nil
+}
+
+// notePartition says so if the job's partition is not a queue of the cluster's policy. The note is optional.
+func (b *batchJob) notePartition(ctx context.Context) {
+	queue := b.sub.Spec.Queue
+	service, err := b.a.Connect()
+	if err != nil || queue == "" || queue == jobs.DefaultQueue || b.brief {
+		return
+	}
+	policy, err := service.Policy(ctx)
+	if _, known := policy.Queues[queue]; err == nil && !known {
+		b.inform("the lab has not defined the partition %s, so it is a queue without limits that every worker serves", queue)
+	}
 }
 
 // checkAccount ignores an --account that the caller cannot submit to, because scripts often come from other clusters.
@@ -179,7 +193,7 @@ func (b *batchJob) checkAccount(ctx context.Context) error {
 	var me identity
 	me.SessionInfo, err = cli.Patiently(ctx, b.a, func() (core.SessionInfo, error) { return service.Session(ctx) })
 	if own := me.within(); err == nil && own != "" && own != account {
-		b.a.Notef("--account=%s is ignored; your jobs belong to tenant %s", cli.Printable(account), own)
+		b.a.Remarkf("--account=%s is ignored; your jobs belong to tenant %s", cli.Printable(account), own)
 		spec.Tenant, b.script.Options["account"] = own, own
 	}
 	return err
@@ -305,7 +319,7 @@ func (b *batchJob) setMail() error {
 		}
 	}
 	if len(unsent) > 0 {
-		b.a.Notef("--mail-type=%s is ignored; mail is sent only when a job ends", strings.Join(unsent, ","))
+		b.a.Remarkf("--mail-type=%s is ignored; mail is sent only when a job ends", strings.Join(unsent, ","))
 	}
 	spec := &b.sub.Spec
 	if on == "" || spec.Notify != "" {
@@ -313,13 +327,13 @@ func (b *batchJob) setMail() error {
 	}
 	to, others, _ := strings.Cut(cmp.Or(b.script.Options["mail-user"], spec.Batch.User), ",")
 	if others != "" {
-		b.a.Notef("mail is sent only to the first address, %s", cli.Printable(to))
+		b.a.Remarkf("mail is sent only to the first address, %s", cli.Printable(to))
 	}
 	trial := entropy.JobSpec{Command: spec.Command, Notify: to}
 	if b.mails = trial.Validate() == nil; b.mails {
 		spec.Notify, spec.NotifyOn = to, on
 	} else {
-		b.a.Notef("warning: no mail will be sent: %q is neither an address nor a notification target", to)
+		b.a.Remarkf("no mail will be sent: %q is neither an address nor a notification target", to)
 	}
 	return nil
 }

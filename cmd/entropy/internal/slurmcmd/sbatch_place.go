@@ -61,10 +61,10 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 	return b.declineChanged(ctx)
 }
 
-// inform prints an informational note, unless the output should be quiet.
+// inform adds an informational remark, unless the output should be quiet.
 func (b *batchJob) inform(format string, args ...any) {
 	if !b.brief && !b.script.Options.Has("quiet") {
-		b.a.Notef(format, args...)
+		b.a.Remarkf(format, args...)
 	}
 }
 
@@ -110,7 +110,7 @@ func (b *batchJob) locateEnvironment() {
 	case spec.Setup != nil:
 		spec.Setup.Path = submit.WorkerPath(env.Path)
 	case env.Needed:
-		b.inform("warning: the environment %s is not shipped; unless the workers have it, add a line such as: #ENTROPY --setup requirements.txt",
+		b.inform("the environment %s is not shipped; unless the workers have it, add a line such as: #ENTROPY --setup requirements.txt",
 			cli.Printable(env.Path))
 	}
 }
@@ -153,7 +153,7 @@ func (b *batchJob) inTemporaryDir() bool {
 
 func (b *batchJob) warnOfTemporaryDir() {
 	if b.inTemporaryDir() {
-		b.a.Notef("warning: the job runs in the temporary directory of job %s; it fails if that job ends or restarts first, "+
+		b.a.Remarkf("the job runs in the temporary directory of job %s; it fails if that job ends or restarts first, "+
 			"and a restart submits it again. Wait for it, or add --ship", cli.JobRef(b.outer))
 	}
 }
@@ -162,6 +162,9 @@ func (b *batchJob) warnOfTemporaryDir() {
 // the reason to show the user, or "" if the user asked for the upload.
 func (b *batchJob) ship(ctx context.Context, p *submit.Placement, why string) error {
 	spec := &b.sub.Spec
+	if err := b.checkParentPaths(); err != nil {
+		return err
+	}
 	if why = cli.Printable(why); spec.Project == nil {
 		options := submit.ProjectOptions(b.a, map[string]string{"": snapshot.Keep})
 		_, options.NoIgnoreFiles = originalPath(b.outer, b.dir) // ignore patterns would hide the outer job's output
@@ -176,12 +179,11 @@ func (b *batchJob) ship(ctx context.Context, p *submit.Placement, why string) er
 		}
 		b.files = append(b.files, project...)
 	}
-	b.a.Notef("the directory is shipped, and the job runs in a copy (%s)", cmp.Or(why, "as requested"))
+	b.a.Remarkf("the directory is shipped, and the job runs in a copy (%s)", cmp.Or(why, "as requested"))
 	b.warnOfOwnPath()
 	if spec.Nodes != nil {
-		b.a.Notef("each node has its own copy, and does not see what the others write while the job runs")
+		b.a.Remarkf("each node has its own copy, and does not see what the others write while the job runs")
 	}
-	b.warnOfParentDir()
 	b.relocate(&spec.Batch.Output, "--output")
 	b.relocate(&spec.Batch.Error, "--error")
 	if below := submit.PathBelow(b.dir, filepath.FromSlash(spec.Batch.Input)); below != "" && path.IsAbs(spec.Batch.Input) {
@@ -209,18 +211,18 @@ func (b *batchJob) warnOfOwnPath() {
 	for _, m := range homePath().FindAllStringSubmatch(string(b.text), -1) {
 		_, below, _ := strings.Cut(m[1]+m[2], "/")
 		if submit.PathBelow(own, filepath.Join(b.a.Env("HOME"), below)) == "" {
-			b.a.Notef("warning: the script names %s, which is on the worker and not in the copy; files written there do not come back", m[1])
+			b.a.Remarkf("the script names %s, which is on the worker and not in the copy; files written there do not come back", m[1])
 			break
 		}
 		who = "the script"
 	}
 	if who != "" {
-		b.a.Notef("%s names %s, which is the copy only on a worker that runs as root and has nothing there; relative paths and $SLURM_SUBMIT_DIR always work",
+		b.a.Remarkf("%s names %s, which is the copy only on a worker that runs as root and has nothing there; relative paths and $SLURM_SUBMIT_DIR always work",
 			cli.Printable(who), cli.Printable(own))
 	}
 	for _, dir := range b.dirNames() {
 		if who := shipped.NamedBy(&b.sub.Spec, b.text, dir); who != "" && dir != own {
-			b.a.Notef("warning: %s names %s, which is not the copy; files written there do not come back. Use relative paths, or $SLURM_SUBMIT_DIR in the script",
+			b.a.Remarkf("%s names %s, which is not the copy; files written there do not come back. Use relative paths, or $SLURM_SUBMIT_DIR in the script",
 				cli.Printable(who), cli.Printable(dir))
 		}
 	}
@@ -234,25 +236,26 @@ func (b *batchJob) warnOfLimits() {
 		return
 	}
 	if array := b.sub.Array; array != nil && (array.MaxRunning == 1 || b.script.Translation.IsSingleton()) {
-		b.a.Notef("warning: the members of a shipped array do not get each other's files, even one at a time; " +
+		b.a.Remarkf("the members of a shipped array do not get each other's files, even one at a time; " +
 			"to continue from the previous run, submit separate jobs with --dependency=singleton")
 	}
 	if spec.Nodes != nil && spec.Checkpoint != nil {
-		b.a.Notef("warning: checkpoints do not include the directories of the nodes after the first")
+		b.a.Remarkf("checkpoints do not include the directories of the nodes after the first")
 	}
 }
 
-var parentPath = lazyregexp.New(`(?m)^[^#\n]*?(?:^|[\s"'=<>:]|SUBMIT_DIR\}?"?/)\.\./([\w.-]+)`)
+var parentPath = lazyregexp.New(`(?m)^[^#\n]*?(?:^|[\s"'=<>:]|SUBMIT_DIR\}?"?/)((?:\.\./)+\w[\w.-]*)`)
 
-// warnOfParentDir warns if the script or its arguments contain a ../ path that seems to lead out of the uploaded
-// directory. This is only a warning, because the script may change to a subdirectory first.
-func (b *batchJob) warnOfParentDir() {
+// checkParentPaths refuses a ../ path in the script or its arguments that leads to an existing file outside the copy. If the
+// directory has that name too, the script may change to a subdirectory first.
+func (b *batchJob) checkParentPaths() error {
+	exists := func(name string) bool { _, err := os.Stat(filepath.Join(b.dir, name)); return err == nil }
 	for _, m := range parentPath().FindAllStringSubmatch(string(b.text)+"\n"+strings.Join(b.sub.Spec.Command, "\n"), -1) {
-		if _, err := os.Lstat(filepath.Join(b.dir, m[1])); err != nil || m[1] == ".." {
-			b.a.Notef("warning: the script names ../%s, but only %s is shipped; submit it from a directory that contains all its files", m[1], cli.Printable(b.dir))
-			return
+		if exists(m[1]) && !exists(path.Base(m[1])) && submit.PathBelow(b.dir, filepath.Join(b.dir, m[1])) == "" && b.outer == nil {
+			return submit.Outside(m[1], "submit the script from a directory that contains all its files")
 		}
 	}
+	return nil
 }
 
 // relocate makes an output file's name relative to the shipped copy, so that the file can be fetched.
@@ -270,7 +273,7 @@ func (b *batchJob) relocate(pattern *string, option string) {
 	below := submit.PathBelow(b.dir, local)
 	if below == "" {
 		below = path.Base(*pattern)
-		b.a.Notef("%s %s is outside the shipped directory; the file is written inside it, as %s", option, cli.Printable(*pattern), cli.Printable(below))
+		b.a.Remarkf("%s %s is outside the shipped directory; the file is written inside it, as %s", option, cli.Printable(*pattern), cli.Printable(below))
 	}
 	*pattern = below
 }

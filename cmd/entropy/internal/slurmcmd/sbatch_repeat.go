@@ -31,26 +31,23 @@ func (b *batchJob) refuseReusedKey() error {
 	})
 }
 
-// noteRepeat tells the user if the submission has returned an existing job.
-func (b *batchJob) noteRepeat(ctx context.Context, created bool) error {
+// checkRepeat tells the user if the submission has returned an existing job. It fails if that job's files cannot reach
+// this directory.
+func (b *batchJob) checkRepeat(ctx context.Context, created bool) error {
 	if created || b.sub.IdempotencyKey == "" && b.outer == nil {
 		return nil
 	}
-	j, err := b.service.Job(ctx, b.id)
-	if err != nil {
+	j, err := cli.Patiently(ctx, b.a, func() (*entropy.Job, error) { return b.service.Job(ctx, b.id) })
+	switch {
+	case err != nil:
 		return err
-	}
-	if b.sub.IdempotencyKey == "" {
+	case b.sub.IdempotencyKey == "":
 		b.noteEarlierChild(j)
-		return nil
-	}
-	if scriptDigest(&j.Spec) == scriptDigest(&b.sub.Spec) {
+	case j.Spec.Batch != nil && dirid.ModeOf(&j.Spec) == dirid.InPlace && j.Spec.Batch.Dir.Path != b.sub.Spec.Batch.Dir.Path:
+		return entropy.Errorf(entropy.CodeConflict, "job %s has this idempotency key, and its files go to %s", b.ref, cli.Printable(j.Spec.Batch.Dir.Path)).
+			WithHint("give the new job its own key, or submit such jobs with --ship")
+	default:
 		b.a.Notef("job %s already has this idempotency key, so no new job was submitted", b.ref)
-	} else {
-		b.a.Notef("warning: job %s already has this idempotency key, with another script or other arguments; no new job was submitted", b.ref)
-	}
-	if old := j.Spec.Batch; old != nil && dirid.ModeOf(&j.Spec) == dirid.InPlace && old.Dir.Path != b.sub.Spec.Batch.Dir.Path {
-		b.a.Notef("warning: job %s was not shipped, so its files go to %s and not here", b.ref, cli.Printable(old.Dir.Path))
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ func (b *batchJob) prepareCommand(ctx context.Context, o slurm.Options, args []s
 			step += " " + shell.Words("--"+name+"="+o[name])
 		case slices.Contains(plainOptions, name):
 		case why != "" && name != "cpu-bind": // the warning for --cpu-bind depends on its value
-			b.a.Notef("--%s is ignored; %s", name, why)
+			b.a.Remarkf("--%s is ignored (%s)", name, why)
 		default:
 			b.given[name] = o[name]
 		}

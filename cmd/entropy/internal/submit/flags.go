@@ -77,7 +77,7 @@ func (f *Flags) OrScript(a *cli.App, args []string, do func(f *Flags, argv []str
 		return err
 	}
 	for _, n := range script.notes {
-		a.Notef("%s", cli.Printable(n))
+		a.Remarkf("%s", n)
 	}
 	return do(merged, script.argv(args[1:]))
 }
@@ -103,7 +103,7 @@ func (f *Flags) submission(ctx context.Context, a *cli.App, args []string) (sub 
 	if sub.Array, err = f.arraySpec(a); err != nil {
 		return sub, err
 	}
-	if err := checkPlaceholders(&sub); err != nil {
+	if err := cmp.Or(checkPlaceholders(&sub), f.checkHeader(&sub)); err != nil {
 		return sub, err
 	}
 	if sub.Array != nil && f.maxFailures >= 0 {

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"os"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
@@ -139,15 +138,11 @@ func (f *Flags) arraySpec(a *cli.App) (spec *entropy.ArraySpec, err error) {
 // readLines returns a job array with one member for each line of a file, or of standard input if name is "-". It skips
 // blank lines, which would turn "rm -r results/{}" into "rm -r results/".
 func readLines(a *cli.App, name string) (*entropy.ArraySpec, error) {
-	raw := a.Stdin
-	if name != "-" {
-		file, err := os.Open(name)
-		if err != nil {
-			return nil, cli.Usagef("--each-line: %v", err)
-		}
-		defer file.Close()
-		raw = file
+	raw, err := openList(a, name)
+	if err != nil {
+		return nil, cli.Usagef("--each-line: %v", err)
 	}
+	defer raw.Close()
 	in, err := textfile.NewReader(raw, textfile.Options{})
 	if err != nil {
 		return nil, cli.Usagef("--each-line: %s", entropy.AsError(textfile.Name(name, err)).Message).WithHint("%s", entropy.AsError(err).Hint)
@@ -178,7 +173,7 @@ func readLines(a *cli.App, name string) (*entropy.ArraySpec, error) {
 	case len(spec.Lines) == 0:
 		return nil, cli.Usagef("--each-line: %s has no lines", name).WithHint("an array needs at least one member")
 	case blank > 0:
-		a.Notef("skipped %s in %s", human.Count(blank, "blank line"), cli.Printable(name))
+		a.Remarkf("skipped %s in %s", human.Count(blank, "blank line"), name)
 	}
 	return spec, spec.Validate()
 }

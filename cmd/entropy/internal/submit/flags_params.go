@@ -3,6 +3,7 @@ package submit
 import (
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/params"
+	"github.com/entropy-fabric/entropy/internal/files/smallfile"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
@@ -55,16 +57,12 @@ func readParams(a *cli.App, name string, grid []entropy.Param) (*entropy.ArraySp
 	if name == "" {
 		return params.Array(nil, grid)
 	}
-	in := a.Stdin
-	if name != "-" {
-		file, err := os.Open(name)
-		if err != nil {
-			return nil, cli.Usagef("cannot read the parameters: %v", err).WithHint("--params takes a CSV file, and --param takes NAME=VALUES")
-		}
-		defer file.Close()
-		in = file
+	in, err := openList(a, name)
+	if err != nil {
+		return nil, cli.Usagef("cannot read the parameters: %v", err).WithHint("--params takes a CSV file, and --param takes NAME=VALUES")
 	}
-	table, err := params.ReadCSV(in, a.Notef)
+	defer in.Close()
+	table, err := params.ReadCSV(in, a.Remarkf)
 	if err != nil {
 		return nil, prefixed(name, err)
 	}
@@ -77,10 +75,18 @@ func prefixed(source string, err error) error {
 	return cli.Usagef("%s: %s", source, e.Message).WithHint("%s", e.Hint)
 }
 
-// checkPlaceholders refuses braces that an array with parameters would not fill as the user expects. With --replace, the
-// user has declared that the program has braces of its own. The spec must not have the exported environment yet.
+// checkPlaceholders refuses variables and braces that an array with parameters would not fill as the user expects. With
+// --replace, the user has declared that the program has braces of its own. The spec must not have the exported environment yet.
 func checkPlaceholders(sub *entropy.Submission) error {
-	if sub.Array == nil || len(sub.Array.Params) == 0 || sub.Array.Replace != "" {
+	if sub.Array == nil {
+		return nil
+	}
+	for _, p := range sub.Array.Params {
+		if value, set := sub.Spec.Env[p.Name]; set && value != "{"+p.Name+"}" {
+			return cli.Usagef("%s is both a parameter and a variable of --env", p.Name).WithHint("each parameter is also a variable, so rename one of them")
+		}
+	}
+	if len(sub.Array.Params) == 0 || sub.Array.Replace != "" {
 		return nil
 	}
 	words := slices.Concat(sub.Spec.Command, sub.Spec.Artifacts, slices.Sorted(maps.Values(sub.Spec.Env)))
@@ -107,6 +113,30 @@ func checkPlaceholders(sub *entropy.Submission) error {
 		}
 	}
 	return nil
+}
+
+// checkHeader refuses a --params file of one column whose name occurs neither in the job nor in a file that its command
+// names. That name is probably the first value of a plain list.
+func (f *Flags) checkHeader(sub *entropy.Submission) error {
+	if f.paramsFile == "" || len(sub.Array.Params) != len(f.param)+1 || len(sub.Spec.Command) == 0 {
+		return nil
+	}
+	name := sub.Array.Params[0].Name
+	if usesParam(strings.Join(slices.Concat(sub.Spec.Command, sub.Spec.Artifacts, slices.Collect(maps.Values(sub.Spec.Env))), " "), name) {
+		return nil
+	}
+	quoted := regexp.MustCompile(`[$"'{\x00]` + name + `([^\pL\pN_]|$)`)
+	for _, word := range append(strings.Fields(strings.Join(sub.Spec.Command, " ")), f.script) {
+		text := []byte(word)
+		if info, err := os.Stat(word); err == nil && info.Mode().IsRegular() {
+			text, _ = smallfile.Read(word) // an unreadable or large file counts as not using the name
+		}
+		if quoted.Match(text) {
+			return nil
+		}
+	}
+	return cli.Usagef("the first row of %s names the parameter %s, which the job does not use", f.paramsFile, name).
+		WithHint("read a plain list with --each-line; if the program reads that variable, add -e %[1]s={%[1]s}", name)
 }
 
 // usesParam reports whether text has a parameter's placeholder or its shell variable.

@@ -40,7 +40,7 @@ func (f *Flags) placeHere(ctx context.Context, a *cli.App, spec, old *entropy.Jo
 		return nil, cli.Usagef("--here cannot be combined with --cwd, --handler or a job of sbatch")
 	}
 	spec.Here, spec.Project = new(entropy.Here), nil
-	h := &hereJob{flags: f, spec: spec, old: old, Here: spec.Here, App: a, Nodes: 1, ShipFlag: "--project .", Inform: a.Notef}
+	h := &hereJob{flags: f, spec: spec, old: old, Here: spec.Here, App: a, Nodes: 1, ShipFlag: "--project .", Inform: a.Remarkf}
 	if n := spec.Nodes; n != nil && !n.Share {
 		h.Nodes = n.Fewest()
 	}
@@ -125,7 +125,12 @@ func (h *hereJob) followDependencies(ctx context.Context) error {
 		}
 		switch p := dirid.Placement(&j.Spec); {
 		case j.Spec.Project != nil && (p == nil || p.Dir.Path != h.Dir.Path) && d.Into == "":
-			h.Inform("warning: job %s is not a --here or batch job of this directory, so this job gets only those of its files that you have fetched", cli.JobRef(j))
+			inputs := slices.ContainsFunc(h.spec.After, func(o entropy.Dependency) bool { return o.Job == d.Job && o.Into != "" })
+			if p == nil && !j.State.Terminal() && !inputs && h.old == nil {
+				return cli.Usagef("job %s was submitted with --project, so this job would start without its files", cli.JobRef(j)).
+					WithHint("submit both with --here, or take its artifacts with --input-from, or fetch its files and then submit this job")
+			}
+			h.Inform("it gets only those files of job %s that you have fetched, because that is not a --here or batch job of this directory", cli.JobRef(j))
 		case p == nil || p.Dir.Path != h.Dir.Path:
 		case dirid.ModeOf(&j.Spec) == dirid.InPlace:
 			if !j.State.Terminal() {
@@ -174,7 +179,7 @@ func (h *hereJob) ship(ctx context.Context, why string, workers int) error {
 		return cli.Usagef("the project %s ignores the current directory, so the job cannot start there; add !/%s/ to its .entropyignore", h.Local, h.start)
 	}
 	h.adaptToTop()
-	h.differences = differencesOf(s, h.enclosing)
+	h.differences = differencesOf(s)
 	if h.enclosing != "" && !h.canStartBelow() && hasConsent(h.App, h.cwd, h.enclosing) {
 		h.differf("a job with --input-from, or a directory as --input, ships only the current directory")
 	}
@@ -182,15 +187,16 @@ func (h *hereJob) ship(ctx context.Context, why string, workers int) error {
 	if err := h.replaceEnvironment(project); err != nil {
 		return err
 	}
-	h.project = project
-	if err := h.checkArguments(); err != nil {
+	if err := h.checkArguments(project); err != nil {
+		h.spec.Setup, h.SetupForCopy = nil, false // the job may still wait for a worker that shares the directory
 		return err
 	}
+	h.project = project
 	h.announce(s, why, workers)
 	return s.Hash(ctx)
 }
 
-// announce says in one line that the job runs in a copy, and what that contains.
+// announce says that the job runs in a copy, and what that contains.
 func (h *hereJob) announce(s *snapshot.Snapshot, why string, workers int) {
 	dir, takers := "the directory", ""
 	if h.start != "" {
@@ -199,7 +205,11 @@ func (h *hereJob) announce(s *snapshot.Snapshot, why string, workers int) {
 	if workers > 0 {
 		takers = "; " + human.Count(workers, "worker") + " can take it"
 	}
-	h.Inform("the job runs in a copy of %s (%s)%s; the copy has %s", dir, cmp.Or(why, "as requested"), takers, contentsOf(s))
+	contents := contentsOf(s)
+	if h.enclosing != "" {
+		contents += ", but not the rest of the Git checkout " + h.enclosing + " (see: entropy run --help)"
+	}
+	h.Inform("the job runs in a copy of %s (%s)%s; the copy has %s", dir, cmp.Or(why, "as requested"), takers, contents)
 	warnOfContents(h.App, s)
 }
 

@@ -22,16 +22,10 @@ type differences struct {
 	forCommand []string
 }
 
-// differencesOf compares a listing with its directory. enclosing is a checkout around the directory that the user has not
-// decided on, or "".
-func differencesOf(s *snapshot.Snapshot, enclosing string) *differences {
+// differencesOf compares a listing with its directory.
+func differencesOf(s *snapshot.Snapshot) *differences {
 	dir, _ := filepath.EvalSymlinks(s.Dir) // the listing has resolved it too
-	d := &differences{Dir: WorkerPath(dir)}
-	if enclosing != "" {
-		d.common = []string{"it lacks the rest of the Git checkout " + enclosing + " (to choose what is shipped, see: entropy run --help)"}
-	}
-	d.common = append(d.common, s.Differences...)
-	return d
+	return &differences{Dir: WorkerPath(dir), common: s.Differences}
 }
 
 // seenFrom converts a path in the project to one that is relative to its subdirectory start. It keeps a final slash.
@@ -66,8 +60,8 @@ func (h *hereJob) differf(format string, args ...any) {
 	h.differences.forCommand = append(h.differences.forCommand, fmt.Sprintf(format, args...))
 }
 
-// checkArguments records the local files that the command names, but that the copy lacks.
-func (h *hereJob) checkArguments() error {
+// checkArguments refuses a command whose program or ../ path the copy lacks. It records other such files, which may be outputs.
+func (h *hereJob) checkArguments(project Files) error {
 	for i, word := range h.spec.Command {
 		if _, value, ok := strings.Cut(word, "="); ok {
 			word = value
@@ -75,23 +69,23 @@ func (h *hereJob) checkArguments() error {
 		file := resolvePath(h.cwd, word)
 		name := PathBelow(h.Local, file)
 		switch info, err := os.Stat(file); {
-		case err != nil || !info.Mode().IsRegular() || i == 0 && !strings.Contains(word, "/"):
+		case err != nil || !info.Mode().IsRegular() && name != "" || i == 0 && !strings.Contains(word, "/"):
 		case h.spec.Setup != nil && (PathBelow(h.spec.Setup.Path, file) != "" || strings.Contains("/"+name, "/node_modules/")):
-		case name == "" && filepath.IsAbs(word), name != "" && h.project.has(name):
+		case name == "" && filepath.IsAbs(word), name != "" && project.has(name):
 		case slices.ContainsFunc(h.flags.input, func(input string) bool { return PathBelow(input, file) != "" }):
 		case name == "":
-			h.differf("%s is outside the directory, so it is not shipped (to ship a directory above this one, add --project DIR)", word)
+			return Outside(word, "to ship a directory above this one, add --project DIR")
 		case i == 0 && len(h.spec.After) == 0:
-			return cli.Usagef("the job needs %s, which is not shipped; %s", word, h.howToShip(name))
+			return cli.Usagef("the job needs %s, which is not shipped; %s", word, h.howToShip(project, name))
 		default:
-			h.differf("%s is not shipped (%s)", word, h.howToShip(name))
+			h.differf("%s is not shipped (%s)", word, h.howToShip(project, name))
 		}
 	}
 	return nil
 }
 
-func (h *hereJob) howToShip(name string) string {
-	lines := h.project[0].dir.LinesToShip(name)
+func (h *hereJob) howToShip(project Files, name string) string {
+	lines := project[0].dir.LinesToShip(name)
 	if len(lines) == 0 {
 		return "check .entropyignore"
 	}

@@ -70,7 +70,7 @@ func (h *hereJob) replaceEnvironment(project Files) error {
 func (h *hereJob) checkAgainst(own installed.List) {
 	h.spec.Env = Overlay(own.Variables(), h.spec.Env)
 	if err := differs.SavePackages(own); err != nil {
-		h.Inform("warning: the job's packages will not be compared with yours: %v", err)
+		h.Inform("the job's packages will not be compared with yours: %v", err)
 	}
 }
 

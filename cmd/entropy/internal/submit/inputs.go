@@ -15,7 +15,6 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
-	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -143,9 +142,6 @@ func gatherInput(ctx context.Context, path string) (Files, error) {
 func gatherDir(ctx context.Context, abs, name string) (files Files, err error) {
 	s, err := snapshot.Input(ctx, abs, snapshot.Options{CacheDir: snapshot.DefaultCacheDir()})
 	if err == nil {
-		err = s.CheckDecided()
-	}
-	if err == nil {
 		err = s.Hash(ctx)
 	}
 	if err != nil {
@@ -181,15 +177,13 @@ func (files Files) Upload(ctx context.Context, a *cli.App, service cli.Client, p
 			f.differences.save(a)
 		} else if f.dir != nil && !f.project {
 			for _, note := range f.dir.Notes {
-				a.Notef("input %s: %s", cli.Printable(f.Path), cli.Printable(note))
+				a.Remarkf("input %s: %s", f.Path, note)
 			}
 		}
 	}
-	if len(blobs) == 0 {
+	if a.PrintRemarks(); len(blobs) == 0 {
 		return nil
 	}
-	announce := slices.ContainsFunc(files, func(f inputFile) bool { return f.project })
-	brief := slices.ContainsFunc(files, func(f inputFile) bool { return f.differences != nil }) // --here has already stated the size
 	defer files.noteGrowth(a)
 	limit := p.Limit
 	defer func() { p.Limit = limit }()
@@ -204,10 +198,6 @@ func (files Files) Upload(ctx context.Context, a *cli.App, service cli.Client, p
 		count, size := 0, int64(0)
 		for i := range missing {
 			count, size = count+missing[i].Files, size+missing[i].Size
-		}
-		if announce && (!brief || size >= tree.LargeFile) {
-			announce = false
-			a.Notef("uploading %s that the control plane does not have yet", human.Size(size))
 		}
 		bar := a.NewLoggedProgress("uploaded", count, size)
 		defer bar.Clear()

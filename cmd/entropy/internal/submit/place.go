@@ -26,6 +26,7 @@ const maxAutoShip = 2 << 30
 var (
 	errTooLarge = errors.New("it is large")
 	errNoRecipe = errors.New("the directory has no recipe for it")
+	errOutside  = errors.New("which is outside the shipped directory")
 )
 
 // Placement decides whether a job of sbatch or --here runs in the submitter's directory or in a copy.
@@ -124,6 +125,8 @@ func (p *Placement) leaveToWorker() error {
 		obstacle = "is too large to ship unasked"
 	case errors.Is(err, errNoRecipe):
 		obstacle = "has no recipe for your environment"
+	case errors.Is(err, errOutside):
+		obstacle = "lacks a file that the job names"
 	default:
 		return err
 	}
@@ -131,17 +134,22 @@ func (p *Placement) leaveToWorker() error {
 	return nil
 }
 
-// Snapshot lists and hashes the directory, and prints a summary. Its argument why is that of Ship.
+// Outside returns the refusal of a job that names a path above its directory.
+func Outside(name, advice string) error {
+	return fmt.Errorf("the job names %s, %w; %s", cli.Printable(name), errOutside, advice)
+}
+
+// Snapshot lists and hashes the directory, and describes it. Its argument why is that of Ship.
 func (p *Placement) Snapshot(ctx context.Context, o snapshot.Options, why string) (Files, error) {
 	s, err := p.list(ctx, o, why, "")
-	if err == nil {
-		err = s.CheckDecided()
-	}
 	if err != nil {
 		return nil, err
 	}
-	DescribeProject(p.App, s)
-	return ProjectFiles(s), s.Hash(ctx)
+	if err := s.Hash(ctx); err != nil {
+		return nil, err
+	}
+	describeProject(p.App, s)
+	return ProjectFiles(s), nil
 }
 
 // list lists the directory, unless it is too large. If the command starts in a subdirectory, the user has approved the rest.

@@ -46,7 +46,7 @@ const (
 	largeProjectFiles = 50_000
 )
 
-// gatherProject lists and hashes a project, and prints a summary. It returns nil if dir is empty.
+// gatherProject lists and hashes a project, and describes it. It returns nil if dir is empty.
 func gatherProject(ctx context.Context, a *cli.App, dir string, links []string, here bool) (Files, error) {
 	if dir == "" {
 		return nil, nil
@@ -57,18 +57,15 @@ func gatherProject(ctx context.Context, a *cli.App, dir string, links []string, 
 	}
 	s, err := snapshot.Project(ctx, dir, o)
 	if err == nil {
-		err = s.CheckDecided()
-	}
-	if err == nil {
-		DescribeProject(a, s)
 		err = s.Hash(ctx)
 	}
 	if err != nil {
 		return nil, localError(ctx, "--project", dir, err)
 	}
+	describeProject(a, s)
 	files := ProjectFiles(s)
 	if here {
-		files[0].differences = differencesOf(s, "")
+		files[0].differences = differencesOf(s)
 	}
 	return files, nil
 }
@@ -111,9 +108,9 @@ func ProjectFiles(s *snapshot.Snapshot) Files {
 	return Files{{local: s.Dir, dir: s, project: true}}
 }
 
-// DescribeProject tells the user what a project contains, and warns if it is large.
-func DescribeProject(a *cli.App, s *snapshot.Snapshot) {
-	a.Notef("project %s: %s", cli.Printable(s.Dir), contentsOf(s))
+// describeProject tells the user what a project contains, and warns if it is large.
+func describeProject(a *cli.App, s *snapshot.Snapshot) {
+	a.Remarkf("project %s: %s", s.Dir, contentsOf(s))
 	warnOfContents(a, s)
 }
 
@@ -127,10 +124,10 @@ func contentsOf(s *snapshot.Snapshot) string {
 	return text
 }
 
-// warnOfContents prints the notes of a project, and warns if it is large.
+// warnOfContents adds the notes of a project to its description, and warns if it is large.
 func warnOfContents(a *cli.App, s *snapshot.Snapshot) {
 	for _, note := range s.Notes {
-		a.Notef("%s", cli.Printable(note))
+		a.Remarkf("%s", note)
 	}
 	var files, size int64
 	bytes, counts := make(map[string]int64), make(map[string]int64)
@@ -151,7 +148,7 @@ func warnOfContents(a *cli.App, s *snapshot.Snapshot) {
 	for i, top := range tops {
 		tops[i] = cli.Printable(top) + " (" + human.Count(counts[top], "file") + ", " + human.Size(bytes[top]) + ")"
 	}
-	a.Notef("warning: the project is large, mostly because of %s; list what the job does not need in .entropyignore", strings.Join(tops, ", "))
+	a.Remarkf("the project is large, mostly because of %s; list what the job does not need in .entropyignore", strings.Join(tops, ", "))
 }
 
 // gatherAll returns a job's inputs and, unless placeHere does that, its project.
@@ -307,11 +304,12 @@ func (files Files) has(name string) bool {
 // defaultResults is the directory for the results of an unnamed --input-from job.
 const defaultResults = "results"
 
-// nameResultDirs sets the default directory of each --input-from dependency that has none.
+// nameResultDirs sets the default directory of each --input-from dependency that has none. It refuses a job of --here that
+// has nothing to pass on.
 func nameResultDirs(ctx context.Context, a *cli.App, after []entropy.Dependency) error {
 	for i := range after {
 		d := &after[i]
-		if d.Into != "." {
+		if d.Into == "" {
 			continue
 		}
 		service, err := a.Connect()
@@ -319,8 +317,17 @@ func nameResultDirs(ctx context.Context, a *cli.App, after []entropy.Dependency)
 			return err
 		}
 		j, err := service.Job(ctx, d.Job)
-		if err != nil {
+		if err != nil && d.Into != "." { // the submission reports it
+			continue
+		} else if err != nil {
 			return err
+		}
+		if j.Spec.Here != nil && len(j.Spec.Artifacts)+len(j.Artifacts) == 0 {
+			return cli.Usagef("--input-from passes only artifacts, and job %s has no --artifact", cli.JobRef(j)).
+				WithHint("for the files in its directory, use --here --after %s", cli.JobRef(j))
+		}
+		if d.Into != "." {
+			continue
 		}
 		if d.Into = j.Spec.Name; !jobs.LocalPath(d.Into) || strings.Contains(d.Into, "/") {
 			d.Into = defaultResults
@@ -329,11 +336,7 @@ func nameResultDirs(ctx context.Context, a *cli.App, after []entropy.Dependency)
 		if j.Array != nil {
 			where += "INDEX/"
 		}
-		if j.Spec.Here != nil && len(j.Spec.Artifacts) == 0 {
-			a.Notef("warning: --input-from passes only artifacts, and job %[1]s has no --artifact; for the files in its directory, use --here --after %[1]s",
-				cli.JobRef(j))
-		}
-		a.Notef("the job finds the results of job %s in %s", cli.JobRef(j), cli.Printable(where))
+		a.Remarkf("the job finds the results of job %s in %s", cli.JobRef(j), where)
 	}
 	return nil
 }

@@ -35,7 +35,8 @@ type script struct {
 	translated directive // the flags for the foreign lines
 	foreign    []foreignLine
 	variables  string   // shell code that exports the Slurm or PBS variables
-	late       []string // warnings about directives after the first command
+	late       []string // the note about the first directive after the first command
+	quotes     bool     // the lines so far may have begun a here-document or a string, with another script in it
 	notes      []string // messages for the user about the header
 }
 
@@ -162,6 +163,9 @@ func (s *script) readHeader() error {
 		if err := s.read(n, line, header, comments); err != nil {
 			return err
 		}
+		if _, err := splitWords(line); !comment && (err != nil && !strings.HasSuffix(line, `\`) || strings.Contains(line, "<<")) {
+			s.quotes = true
+		}
 	}
 	if err := lines.Err(); err != nil && !errors.Is(err, bufio.ErrTooLong) { // such a long line cannot be a directive
 		return cli.Usagef("%s: %v", s.path, err)
@@ -179,8 +183,13 @@ func (s *script) read(n int, line string, header, comments bool) error {
 		if !ok || rest != "" && rest[0] != ' ' && rest[0] != '\t' && (rest[0] != '-' || mark == directiveMark) { // Slurm needs no space
 			continue
 		}
-		if mark == directiveMark && !header || mark != directiveMark && !comments {
-			s.late = append(s.late, fmt.Sprintf("%s:%d: %s is ignored because it comes after the first command", s.path, n, mark))
+		if mark == directiveMark && !header && !s.quotes {
+			return cli.Usagef("%s:%d: %s comes after the first command", s.path, n, mark).WithHint("move the line up, or disable it with a second #")
+		}
+		if mark == directiveMark && !header || mark != directiveMark && !comments { // Slurm ignores it too
+			if s.late == nil {
+				s.late = []string{fmt.Sprintf("%s:%d: %s is ignored because it comes after the first command", s.path, n, mark)}
+			}
 			return nil
 		}
 		words, err := splitWords(rest)

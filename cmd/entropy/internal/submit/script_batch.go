@@ -38,12 +38,12 @@ var batchOptions = strings.Fields(`chdir comment deadline distribution error exc
 
 // UnusableForSbatch returns why sbatch ignores an option, or "".
 func UnusableForSbatch(option string) string {
-	if slices.Contains(translatedOptions, option) || slices.Contains(batchOptions, option) {
+	if slices.Contains(slices.Concat(translatedOptions, batchOptions, refusedOptions), option) {
 		return ""
 	}
 	return cmp.Or(map[string]string{"exclusive": "reserve a whole worker by its number of CPUs, with --cpus-per-task",
 		"get-user-env": "start the script with #!/bin/bash -l to read the login files",
-		"qos":          "use priorities and queue limits instead", "container": "use entropy submit --image IMAGE"}[option], noEquivalent)
+		"qos":          "use priorities and queue limits instead"}[option], noEquivalent)
 }
 
 // unusableInScript is like [UnusableForSbatch], for an #SBATCH line.
@@ -82,7 +82,7 @@ func (b *BatchScript) Read(a *cli.App, path string, text []byte, given slurm.Opt
 		return err
 	}
 	for _, note := range slices.Concat(notes, s.late, b.Translation.notes, b.Options.Caveats()) {
-		a.Notef("%s", cli.Printable(note))
+		a.Remarkf("%s", note)
 	}
 	// The command line overrides the #ENTROPY lines, which override the #SBATCH lines.
 	s.translated = directive{1, b.Translation.Words}

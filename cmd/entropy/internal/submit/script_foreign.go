@@ -35,13 +35,13 @@ func readForeign(path string, lines []foreignLine, unusable func(option string) 
 		}
 		o := slurm.Options{}
 		if l.mark == pbsMark {
-			readPBS(l.words, o, func(what string) { note("%s is ignored; %s", what, noEquivalent) })
+			readPBS(l.words, o, func(what string) { note("%s is ignored (%s)", what, noEquivalent) })
 		} else if err := table.ParseLine(l.words, o); err != nil {
 			return nil, nil, cli.Usagef("%s:%d: %s %v", path, l.line, l.mark, err).WithHint("correct the line, or disable it with a second #")
 		}
 		for _, name := range o.Names() {
 			if why := unusable(name); why != "" {
-				note("--%s is ignored; %s", name, why)
+				note("--%s is ignored (%s)", name, why)
 				delete(o, name)
 			}
 		}
@@ -52,9 +52,12 @@ func readForeign(path string, lines []foreignLine, unusable func(option string) 
 
 const noEquivalent = "Entropy has no equivalent"
 
+// onlyForSbatch lists the options that give a script its input or variables. entropy submit refuses them.
+var onlyForSbatch = []string{"input", "export-file", "export"}
+
 // unusableForSubmit returns why entropy submit ignores an option of Slurm, or "".
 func unusableForSubmit(option string) string {
-	if slices.Contains(translatedOptions, option) {
+	if slices.Contains(slices.Concat(translatedOptions, refusedOptions, onlyForSbatch), option) {
 		return ""
 	}
 	return cmp.Or(UnusableForSbatch(option), map[string]string{
@@ -101,6 +104,8 @@ func readPBS(words []string, o slurm.Options, ignored func(what string)) {
 			}
 		case flag == "-W" && strings.HasPrefix(value, "depend="):
 			o.Set("dependency", strings.TrimPrefix(value, "depend="))
+		case flag == "-v":
+			o.Set("export", cmp.Or(o["export"], "ALL")+","+value)
 		case flag == "-p":
 			n, _ := strconv.Atoi(value)
 			o.Set("nice", strconv.Itoa(-n/10))
@@ -131,14 +136,24 @@ func (s *script) translateForeign(now time.Time) (said []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if o.Has("export") && !strings.Contains(o["export"], "=") {
+		t.notes = append(t.notes, "--export is ignored; --here exports your variables")
+		delete(o, "export")
+	}
+	const useSbatch = "submit the script with entropy sbatch"
+	if i := slices.IndexFunc(onlyForSbatch, o.Has); i >= 0 {
+		return nil, cli.Usagef("%s: submit does not support --%s", s.path, onlyForSbatch[i]).WithHint(useSbatch)
+	} else if t.IsSingleton() {
+		return nil, cli.Usagef("%s: submit does not support --dependency=singleton", s.path).WithHint(useSbatch)
+	}
 	if t.Shape.Nodes > 1 {
 		t.add("env", "SLURM_JOB_NUM_NODES="+strconv.Itoa(t.Shape.Nodes))
 	}
 	if t.Shape.CPUs > 0 {
 		t.add("env", "SLURM_CPUS_PER_TASK="+cmp.Or(o["cpus-per-task"], "1"))
 	}
-	if len(t.AnyOf) > 0 || t.IsSingleton() {
-		t.notes = append(t.notes, "a choice of nodes or features, and --dependency=singleton, are ignored; they work with entropy sbatch")
+	if len(t.AnyOf) > 0 {
+		t.notes = append(t.notes, "a choice of nodes or features is ignored; it works with entropy sbatch")
 	}
 	if slices.ContainsFunc(s.foreign, func(l foreignLine) bool { return l.mark == pbsMark }) {
 		s.variables = pbsVariables

@@ -19,6 +19,9 @@ var translatedOptions = strings.Fields(`account array begin constraint cpus-per-
 	gpus-per-task gres hold job-name mem mem-per-cpu mem-per-gpu mincpus nice no-requeue nodelist nodes ntasks ntasks-per-gpu ntasks-per-node
 	overcommit partition priority requeue time`)
 
+// refusedOptions lists the Slurm options without which a job would run with other software, data or permissions.
+var refusedOptions = []string{"bb", "bbf", "container", "gid", "uid"}
+
 // translation converts Slurm options to the equivalent flags of "entropy submit".
 type translation struct {
 	options slurm.Options
@@ -35,6 +38,9 @@ func (t *translation) add(name, value string) {
 }
 
 func translate(o slurm.Options, now time.Time) (*translation, error) {
+	if i := slices.IndexFunc(refusedOptions, o.Has); i >= 0 {
+		return nil, cli.Usagef("--%s is not supported", refusedOptions[i]).WithHint("remove the option; for a container, use entropy submit --image IMAGE")
+	}
 	shape, err := o.Shape()
 	if err != nil {
 		return nil, cli.Usagef("%v", err)

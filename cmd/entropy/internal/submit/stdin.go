@@ -31,6 +31,23 @@ func (files Files) WithStdin(a *cli.App, spec *entropy.JobSpec) (Files, error) {
 	return append(files, inputFile{local: "the standard input", open: f, Input: in}), nil
 }
 
+// RefuseStdin refuses a file on standard input, for a command whose job keeps the input that it has.
+func RefuseStdin(a *cli.App) error {
+	if f, _ := a.Stdin.(*os.File); unreadSize(f) > 0 {
+		return cli.Usagef("a retry keeps the job's standard input").WithHint("for another input, run: entropy clone JOB < FILE; otherwise add < /dev/null")
+	}
+	return nil
+}
+
+// openList opens the list of an array's members. It reads standard input through this process's own descriptor, whose
+// offset then keeps the list from becoming the job's input too.
+func openList(a *cli.App, name string) (io.ReadCloser, error) {
+	if slices.Contains([]string{"-", "/dev/stdin", "/dev/fd/0", "/proc/self/fd/0"}, name) {
+		return io.NopCloser(a.Stdin), nil
+	}
+	return os.Open(name)
+}
+
 // unreadSize returns the size of a regular file whose offset is 0, and otherwise 0. f may be nil.
 func unreadSize(f *os.File) int64 {
 	info, err := f.Stat()
