@@ -58,7 +58,7 @@ class Generation:
             return None
         generator = next((key[1] for key, old in self._sent.items() if _is_generator(old.value) and pickler.sent.get(key) == old), None)
         if generator:
-            raise InvalidRequest(f"the script has changed {name}, so the random generator {generator} would start over and repeat its numbers",
+            raise InvalidRequest(f"the script has changed {name}, so the random generator {generator} would repeat its numbers",
                                  "pass each call a seed as an argument", "invalid")
         if self.number + 1 == WARN_AT:
             log.warning("the script keeps changing variables that calls use, such as %s. Each change resets all their variables, "

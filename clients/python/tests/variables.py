@@ -91,6 +91,7 @@ with client.pool(reuse=True, python=sys.executable, max_workers=1) as pool:
         assert pool.submit(function).result() == function(), change
 with client.pool(reuse=True, python=sys.executable, max_tasks_per_child=1) as pool:
     assert len(set(pool.map(lambda _: random(), range(2)))) == 2
-with client.pool(reuse=True, python=sys.executable) as pool, unittest.TestCase().assertRaisesRegex(entropy_fabric.InvalidRequest, "GENERATOR would start over"):
+refused = unittest.TestCase().assertRaisesRegex(entropy_fabric.InvalidRequest, "GENERATOR would repeat")
+with client.pool(reuse=True, python=sys.executable) as pool, refused:
     for SETTINGS["epoch"] in range(3):
         pool.submit(lambda: (SETTINGS, GENERATOR.random())).result()
