@@ -4,10 +4,12 @@ import (
 	"context"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
@@ -130,8 +132,12 @@ func (s *results) listChanges(x *spool.Exit, placed time.Time) (err error) {
 		start.HasPath = func(name string) { withPath = append(withPath, name) }
 	}
 	x.Changes, err = undeclared.SaveList(s.place.dir, &s.place.plan, s.item.Assignment.Spec.Inputs, &s.item.As, &start)
-	if len(committed) > 0 {
-		c.Notes = append(c.Notes, cut(reasons.LostCommits.String()+human.Some(committed, 5)))
+	// A repository that the job has created itself is usually a clone or a test's, so only a shipped one fails it.
+	isShipped := func(dir string) bool { return start.Entries[dir+"/HEAD"] != nil }
+	if lost := reasons.LostCommits.String() + human.Some(committed, 5); c.Outcome == jobs.OutcomeSucceeded && slices.ContainsFunc(committed, isShipped) {
+		jobdir.Fail(c, lost+"; commit after the fetch instead")
+	} else if len(committed) > 0 {
+		c.Notes = append(c.Notes, cut(lost))
 	}
 	if len(withPath) > 0 {
 		c.Notes = append(c.Notes, cut(reasons.WorkerPaths.String()+human.Some(withPath, 5)+" (files that a later job writes there are lost)"))
