@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 	"github.com/entropy-fabric/entropy/internal/format/sealed"
 )
@@ -60,11 +61,17 @@ func NoneHidden(env map[string]string) error {
 			erased = append(erased, name)
 		}
 	}
-	if slices.Sort(erased); len(erased) > 0 {
-		return entropy.Errorf(entropy.CodeInvalid, "the value of environment variable %.200s was erased with the job's files", strings.Join(erased, ", ")).
-			WithHint("add --here to take the values from your shell, and give any others with --env NAME=VALUE")
+	return cmp.Or(ErasedError(erased), HiddenError(hidden))
+}
+
+// ErasedError returns the error that asks for the values of erased variables, or nil if there are none.
+func ErasedError(names []string) error {
+	if len(names) == 0 {
+		return nil
 	}
-	return HiddenError(hidden)
+	slices.Sort(names)
+	return entropy.Errorf(entropy.CodeInvalid, "the job's variables were erased with its files: %.200s", human.Some(names, 4)).
+		WithHint("in the job's directory, add --here to take them from your shell; give any others with --env NAME=VALUE")
 }
 
 // HiddenError returns the error that asks for the values of hidden variables, or nil if there are none.

@@ -10,7 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
 	"github.com/entropy-fabric/entropy/internal/format/sealed"
-	"github.com/entropy-fabric/entropy/internal/jobref"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // seal returns the variables that a caller gives to a job, in the form that is stored. They are sealed if the job has
@@ -24,7 +24,7 @@ func (r *Request) seal(ctx context.Context, env map[string]string, job *entropy.
 	}
 	template := func(string, string) bool { return false }
 	if array != nil && job.Batch == nil {
-		template = sealed.Templates(cmp.Or(env[jobs.EnvLiteral], job.Env[jobs.EnvLiteral]), array.Replace)
+		template = sealed.Templates(cmp.Or(env[jobs.EnvLiteral], job.Env[jobs.EnvLiteral]), cmp.Or(array.Replace, jobs.DefaultReplace))
 	}
 	env, blob := r.gate.Variables.Seal(env, func(name, value string) bool {
 		return value == redact.Hidden || value == sealed.Erased || slices.Contains(job.ParamNames(), name) || template(name, value)
@@ -66,19 +66,14 @@ func checkNotErased(x Retry) error {
 	if x.Old.FilesDeletedAt == nil {
 		return nil
 	}
-	var given map[string]string
-	if c := x.Changes; c != nil && c.Edit != nil {
-		given = c.Edit.Set.Env
-	}
+	var erased []string
 	for name, value := range x.Spec.Env {
-		if !sealed.Is(value) || given[name] != "" || x.Changes != nil && x.Changes.Env[name] != "" {
-			continue
+		if c := x.Changes; sealed.Is(value) && (c == nil || c.Env[name] == "" && (c.Edit == nil || c.Edit.Set.Env[name] == "")) {
+			erased = append(erased, name)
 		}
-		hint := "run sbatch again"
-		if x.Old.Spec.Here != nil {
-			hint = "to use your shell's, run in the job's directory: entropy retry " + jobref.Of(x.Old) + " --here"
-		}
-		return entropy.Errorf(entropy.CodeInvalid, "the variables of job %s were erased with its files", jobref.Of(x.Old)).WithHint("%s", hint)
 	}
-	return nil
+	if x.Old.Spec.Batch != nil && len(erased) > 0 {
+		return entropy.AsError(rights.ErasedError(erased)).WithHint("run sbatch again")
+	}
+	return rights.ErasedError(erased)
 }

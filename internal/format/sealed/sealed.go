@@ -10,32 +10,29 @@ import (
 	"crypto/cipher"
 	"crypto/hmac"
 	"crypto/sha256"
-	"encoding/base64"
-	"encoding/hex"
 	"encoding/json"
+	"fmt"
 	"io"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // Erased is shown in place of a sealed value after the job's files have been deleted.
 const Erased = "(erased)"
 
-// prefix starts a reference. The blob's SHA-256 follows, in base64.
+// prefix starts a reference. The blob's SHA-256 follows in hexadecimal, the form in which the journal finds all content in use.
 const prefix = "sealed:"
 
 // hashOf returns the hash of the blob that a value refers to, or "" if the value is not a reference.
 func hashOf(value string) string {
-	text, ok := strings.CutPrefix(value, prefix)
-	if !ok {
-		return ""
-	}
-	if sum, err := base64.RawURLEncoding.DecodeString(text); err == nil && len(sum) == sha256.Size {
-		return hex.EncodeToString(sum)
+	if hash, ok := strings.CutPrefix(value, prefix); ok && core.ValidSHA256(hash) {
+		return hash
 	}
 	return ""
 }
@@ -45,15 +42,10 @@ func Is(value string) bool { return hashOf(value) != "" }
 
 // Hashes returns the hashes of the blobs that env refers to.
 func Hashes(env map[string]string) (hashes []string) {
-	last := ""
 	for _, value := range env {
-		if value == last || !strings.HasPrefix(value, prefix) {
-			continue
-		}
 		if hash := hashOf(value); hash != "" && !slices.Contains(hashes, hash) {
 			hashes = append(hashes, hash)
 		}
-		last = value
 	}
 	return hashes
 }
@@ -105,12 +97,11 @@ func (b *Box) Seal(env map[string]string, plain func(name, value string) bool) (
 	mac.Write(text)
 	nonce := mac.Sum(nil)[:b.aead.NonceSize()] // it repeats only if the text does
 	data := b.aead.Seal(slices.Clone(nonce), nonce, text, nil)
-	sum := sha256.Sum256(data)
-	env, reference := maps.Clone(env), prefix+base64.RawURLEncoding.EncodeToString(sum[:])
+	blob, env := &Blob{fmt.Sprintf("%x", sha256.Sum256(data)), data}, maps.Clone(env)
 	for name := range values {
-		env[name] = reference
+		env[name] = prefix + blob.SHA256
 	}
-	return env, &Blob{hex.EncodeToString(sum[:]), data}
+	return env, blob
 }
 
 // Open returns env with the values in place of the references. It does not modify env. If the values are missing or
@@ -126,8 +117,9 @@ func (b *Box) Open(env map[string]string) (map[string]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		for name, reference := range env {
-			if hashOf(reference) == hash {
+		reference := prefix + hash
+		for name, value := range env {
+			if value == reference {
 				if opened[name] = values[name]; opened[name] == "" {
 					return nil, entropy.Errorf(entropy.CodeInvalid, "the variable %.64q refers to a sealed value that does not exist", name)
 				}
@@ -193,11 +185,14 @@ func (b *Box) read(hash string) (values map[string]string, err error) {
 	return values, err
 }
 
-// Templates returns a function that reports whether a variable may contain a placeholder of an array, and so must stay
-// plain text. literal is the value of [jobs.EnvLiteral], and replace is the array's unnamed placeholder, if it has its own.
+// placeholder matches the named placeholders of [jobs.JobSpec.FillFor].
+var placeholder = lazyregexp.New(`(^|[^$])\{([\pL\pN_]+|[\pL\pN_]*\.stem)\}`)
+
+// Templates returns a function that reports whether a variable contains a placeholder of an array, and so must stay
+// plain text. literal is the value of [jobs.EnvLiteral], and replace is the array's unnamed placeholder, or "".
 func Templates(literal, replace string) func(name, value string) bool {
 	names := strings.Fields(literal)
 	return func(name, value string) bool {
-		return (strings.Contains(value, "{") || replace != "" && strings.Contains(value, replace)) && !slices.Contains(names, name)
+		return (placeholder().MatchString(value) || replace != "" && strings.Contains(value, replace)) && !slices.Contains(names, name)
 	}
 }
