@@ -322,9 +322,7 @@ func (c *Control) openStorage(ctx context.Context) (err error) {
 		journalConf.Barrier, storeConf.Replica = func() error { return pair.barrier(context.Background()) }, pair.plane
 	}
 	migration := &variableMigration{dir: c.cfg.DataDir, conf: artifact.Config{Dir: storeConf.Dir, Logger: storeConf.Logger}}
-	journalConf.Seal = func(env map[string]string, template bool) (map[string]string, error) {
-		return migration.seal(ctx, env, template)
-	}
+	journalConf.Seal = func(v journal.Variables) (map[string]string, error) { return migration.seal(ctx, v) }
 	c.journal, err = journal.Open(ctx, journalConf)
 	if err = cmp.Or(err, migration.close()); err != nil {
 		return err

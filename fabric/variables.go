@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/internal/format/sealed"
 	"github.com/entropy-fabric/entropy/persistence/artifact"
+	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
 // variableMigration seals the variables that earlier releases stored as plain text. It runs while the journal opens, so it
@@ -19,7 +20,7 @@ type variableMigration struct {
 
 	store  *artifact.Store
 	box    *sealed.Box
-	stored map[string]bool
+	stored map[string]bool // by hash; true once the blob is in the trash
 }
 
 func (m *variableMigration) open() (err error) {
@@ -34,22 +35,25 @@ func (m *variableMigration) open() (err error) {
 	return err
 }
 
-func (m *variableMigration) seal(ctx context.Context, env map[string]string, template bool) (map[string]string, error) {
+func (m *variableMigration) seal(ctx context.Context, v journal.Variables) (_ map[string]string, err error) {
 	if m.store == nil {
 		if err := m.open(); err != nil {
 			return nil, err
 		}
 	}
-	isTemplate := sealed.Templates(env[jobs.EnvLiteral], "")
-	env, blob := m.box.Seal(env, func(name, value string) bool { return template && isTemplate(name, value) })
-	if blob == nil || m.stored[blob.SHA256] {
+	template := sealed.Template{Literal: v.Template[jobs.EnvLiteral]} // {} was not replaced in variables
+	env, blob := m.box.Seal(v.Env, func(name, _ string) bool { return template.Fills(name, v.Template[name]) })
+	if blob == nil {
 		return env, nil
 	}
-	m.stored[blob.SHA256] = true
-	if err := m.store.Put(ctx, blob.SHA256, int64(len(blob.Data)), bytes.NewReader(blob.Data)); err != nil {
-		return nil, err
+	trashed, stored := m.stored[blob.SHA256]
+	if !stored {
+		err = m.store.Put(ctx, blob.SHA256, int64(len(blob.Data)), bytes.NewReader(blob.Data))
 	}
-	return env, m.store.Trash([]string{blob.SHA256}) // the blob stays only if a job whose files were not deleted uses it
+	if m.stored[blob.SHA256] = trashed || v.OfJob; err == nil && v.OfJob && !trashed {
+		err = m.store.Trash([]string{blob.SHA256}) // it stays unless the files of all its jobs were deleted
+	}
+	return env, err
 }
 
 func (m *variableMigration) close() error {

@@ -21,7 +21,7 @@ func TestOnlyOwnerAndAdminsSeeTheHashOfChanges(t *testing.T) {
 	owner, admin := person("alice", core.RoleUser), person("root", core.RoleAdmin)
 	j := &entropy.Job{Principal: owner.String(), Attempts: []entropy.Attempt{{Deliveries: []jobs.FileDelivery{d}}}}
 	for _, who := range []core.Principal{person("olga", core.RoleOperator), person("carol", core.RoleUser), owner, admin} {
-		got := shownJob(core.WithPrincipal(t.Context(), who), nil, j).Deliveries()[0].Changes
+		got := redactJob(core.WithPrincipal(t.Context(), who), nil, j).Deliveries()[0].Changes
 		if (got.SHA256 == sum) != (who.Name == owner.Name || who.Name == admin.Name) || got.Files != 2 {
 			t.Errorf("%s sees %+v", who, got)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
+	"github.com/entropy-fabric/entropy/internal/format/sealed"
 	"github.com/entropy-fabric/entropy/internal/format/sendactor"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -26,7 +27,13 @@ func (s *Server) shown(ctx context.Context, j *entropy.Job) *entropy.Job {
 }
 
 func (s *Server) shownJob(ctx context.Context, records rights.Records, j *entropy.Job) *entropy.Job {
-	return s.conf.Variables.Shown(redactJob(ctx, records, j))
+	j = redactJob(ctx, records, j)
+	erased := j != nil && j.FilesDeletedAt != nil
+	if j != nil && j.Array != nil && sealed.Hashes(j.Spec.Env) != nil { // only its members record the deletion
+		first, err := records.Job(ctx, jobs.MemberID(j.ID, j.Array.First))
+		erased = err == nil && first.FilesDeletedAt != nil
+	}
+	return s.conf.Variables.Shown(j, erased)
 }
 
 func redactJob(ctx context.Context, records rights.Records, j *entropy.Job) *entropy.Job {
@@ -73,7 +80,7 @@ func (s *Server) shownSchedule(ctx context.Context, x entropy.ScheduleInfo) entr
 		hideProject(&x.Job)
 		x.Action, _ = redact.Requests(x.Action)
 	}
-	x.Job = s.conf.Variables.Shown(&entropy.Job{Spec: x.Job}).Spec
+	x.Job = s.conf.Variables.Shown(&entropy.Job{Spec: x.Job}, false).Spec
 	return x
 }
 

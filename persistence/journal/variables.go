@@ -11,6 +11,7 @@ import (
 	"hash/crc32"
 	"io"
 	"log/slog"
+	"maps"
 	"math"
 	"strings"
 
@@ -18,9 +19,15 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
-// A Sealer returns environment variables with their values sealed. The variables are a template if they belong to an
-// array or a schedule of --here.
-type Sealer func(env map[string]string, template bool) (map[string]string, error)
+// Variables are the environment variables of a spec or an edit that an earlier release has stored.
+type Variables struct {
+	Env      map[string]string
+	Template map[string]string // those of the array or schedule; nil for a single job
+	OfJob    bool              // they do not belong to the array or schedule itself
+}
+
+// A Sealer returns v.Env with its values sealed.
+type Sealer func(v Variables) (map[string]string, error)
 
 // sealVariables migrates the jobs, arrays and schedules of --here and sbatch whose variables were stored as plain text.
 // It is the only code that changes stored events. A failure leaves the journal usable, and the next start tries again.
@@ -30,8 +37,8 @@ func (w *writer) sealVariables(ctx context.Context, clusterID string, seal Seale
 		return
 	}
 	if err == nil && state == "" {
-		m := &sealing{w: w, ctx: context.WithoutCancel(ctx), seal: seal, log: log, shared: make(map[string]*sharedSpec)}
-		if err = w.chore(func(*writer) error { return m.run(clusterID) }); err == nil && m.changed {
+		m := &sealing{w: w, ctx: context.WithoutCancel(ctx), clusterID: clusterID, seal: seal, log: log, shared: make(map[string]*sharedSpec)}
+		if err = w.chore(func(*writer) error { return m.run() }); err == nil && m.changed {
 			w.chain, state = m.chain, "rewritten"
 		}
 	}
@@ -45,32 +52,35 @@ func (w *writer) sealVariables(ctx context.Context, clusterID string, seal Seale
 
 // sealing is the transaction of sealVariables.
 type sealing struct {
-	w    *writer
-	ctx  context.Context
-	seal Sealer
-	log  *slog.Logger
+	w         *writer
+	ctx       context.Context
+	clusterID string
+	seal      Sealer
+	log       *slog.Logger
 
+	entity  Variables              // the context of the entity that is being rewritten
 	shared  map[string]*sharedSpec // the rewritten specs, by the key of the old one
 	changed bool
 	chain   chain // the newest seal afterward
 }
 
-// selectExporters selects the entities whose spec has "here" or "batch", and whether their variables are a template.
-const selectExporters = `SELECT no, name, name NOT GLOB 'job:*' AND spec -> 'here' IS NOT NULL FROM (
+// selectExporters selects the jobs and arrays whose spec has "here" or "batch", with the array of each member. It also
+// selects all schedules, because only its events have the earlier specs of one.
+const selectExporters = `SELECT no, name, spec ->> '$.array.of' FROM (
 	SELECT n.no, n.name, ` + fullSpec + ` AS spec FROM job_spec s JOIN entity n ON n.no = s.ordinal UNION ALL
-	SELECT n.no, n.name, iif(json_valid(record), record -> iif(kind = 'array', 'spec', 'job'), '')
-		FROM doc JOIN entity n ON n.name = kind || ':' || id WHERE kind IN ('array', 'schedule'))
-	WHERE iif((instr(spec, '"here":{') OR instr(spec, '"batch":{')) AND json_valid(spec), ifnull(spec -> 'here', spec -> 'batch') IS NOT NULL, 0)`
+	SELECT n.no, n.name, iif(json_valid(record), record -> 'spec', '') FROM doc JOIN entity n ON n.name = 'array:' || id WHERE kind = 'array')
+	WHERE iif((instr(spec, '"here":{') OR instr(spec, '"batch":{')) AND json_valid(spec), ifnull(spec -> 'here', spec -> 'batch') IS NOT NULL, 0)
+	UNION ALL SELECT no, name, NULL FROM entity WHERE name GLOB 'schedule:*'`
 
-func (m *sealing) run(clusterID string) error {
+func (m *sealing) run() error {
 	entities, err := m.rows(selectExporters)
-	if err == nil && len(entities) > 0 {
-		// A warning, because "entropy up" hides lower levels on a terminal.
-		m.log.Warn("upgrading the journal: encrypting the variables of earlier jobs", "jobs", len(entities))
-		err = m.eachBatch(clusterID, func(k *checker, s sealRow) error { return k.seal(s) }) // new seals must not hide damage
-	}
-	for i := 0; i < len(entities) && err == nil; i++ {
-		err = m.rewriteEntity(num(entities[i][0]), str(entities[i][1]), num(entities[i][2]) == 1)
+	for i, array := 0, ""; i < len(entities) && err == nil; i++ {
+		if of := str(entities[i][2]); of != array {
+			array, err = of, m.loadTemplate(of)
+		}
+		if err == nil {
+			err = m.rewriteEntity(num(entities[i][0]), str(entities[i][1]))
+		}
 	}
 	if err != nil || !m.changed {
 		return errors.Join(err, m.w.exec("INSERT INTO meta(k, v) VALUES ('variables', 'sealed')"))
@@ -80,11 +90,21 @@ func (m *sealing) run(clusterID string) error {
 			err = errors.Join(err, m.w.exec("DELETE FROM shared_spec WHERE key = ?", key))
 		}
 	}
-	return errors.Join(err, m.eachBatch(clusterID, func(k *checker, s sealRow) error {
+	return errors.Join(err, m.eachBatch(func(k *checker, s sealRow) error {
 		m.chain = k.sum()
 		k.start(m.chain)
 		return m.w.exec("UPDATE batch_seal SET sha256 = ? WHERE last_seq = ?", m.chain[:], int64(s.last))
 	}), m.w.exec("INSERT INTO meta(k, v) VALUES ('variables', 'rewritten')"))
+}
+
+// loadTemplate makes an array's variables the template of the next jobs. Its members then share one sealed value.
+func (m *sealing) loadTemplate(array string) error {
+	m.entity.Template = nil
+	env, err := m.w.text(m.ctx, "SELECT record -> '$.spec.env' FROM doc WHERE kind = 'array' AND id = ?", array)
+	if env == "" {
+		return err
+	}
+	return json.Unmarshal([]byte(env), &m.entity.Template)
 }
 
 // rows returns all rows of a query, so that the caller can change its tables.
@@ -97,8 +117,8 @@ func (m *sealing) rows(sql string, args ...driver.Value) (all [][]driver.Value, 
 }
 
 // eachBatch adds the events of each batch to a checker, and then calls end with the stored seal.
-func (m *sealing) eachBatch(clusterID string, end func(*checker, sealRow) error) error {
-	begin, err := beginning(m.ctx, m.w.conn, clusterID)
+func (m *sealing) eachBatch(end func(*checker, sealRow) error) error {
+	begin, err := beginning(m.ctx, m.w.conn, m.clusterID)
 	k := &checker{next: begin.last + 1}
 	for k.start(begin.sum); err == nil; {
 		var seals []sealRow
@@ -115,10 +135,12 @@ func (m *sealing) eachBatch(clusterID string, end func(*checker, sealRow) error)
 }
 
 // rewriteEntity seals the variables in an entity's events and in the rows that are derived from them.
-func (m *sealing) rewriteEntity(no int64, name string, template bool) (err error) {
+func (m *sealing) rewriteEntity(no int64, name string) (err error) {
+	kind, id := entropy.SplitEntity(name)
+	m.entity.OfJob = kind == entropy.KindJob
 	rewrite := func(text string) string {
 		if err == nil {
-			text, err = m.rewrite(text, template)
+			text, err = m.rewrite(text)
 		}
 		return text
 	}
@@ -140,12 +162,11 @@ func (m *sealing) rewriteEntity(no int64, name string, template bool) (err error
 	if shared != nil {
 		spec = string(shared.shorten([]byte(spec)))
 	}
-	kind, id := entropy.SplitEntity(name)
 	return errors.Join(err, m.w.exec("UPDATE job_spec SET spec = ? WHERE ordinal = ?", spec, no),
 		m.w.exec("UPDATE job_record SET record = ? WHERE ordinal = ?", record, no),
 		m.w.exec("UPDATE base SET record = ?, crc = ? WHERE no = ?", base, crc, no),
 		m.w.exec("UPDATE doc SET record = ? WHERE kind = ? AND id = ?", doc, kind, id),
-		m.rewriteEvents("event", no, &entry{shared: shared}, template), m.rewriteEvents("kept_event", no, &entry{shared: shared}, template))
+		m.rewriteEvents("event", no, &entry{shared: shared}), m.rewriteEvents("kept_event", no, &entry{shared: shared}))
 }
 
 // sharedSpec returns the rewritten form of the shared spec that a stored spec refers to, or nil if it refers to none.
@@ -162,12 +183,12 @@ func (m *sealing) sharedSpec(stored string) (*sharedSpec, error) {
 	if err != nil {
 		return nil, err
 	}
-	spec, err := m.rewrite(old.spec, false)
+	spec, err := m.rewrite(old.spec)
 	m.shared[key] = newSharedSpec(old.array, spec)
 	return m.shared[key], errors.Join(err, m.w.storeSharedSpec(m.shared[key]))
 }
 
-func (m *sealing) rewriteEvents(table string, no int64, e *entry, template bool) error {
+func (m *sealing) rewriteEvents(table string, no int64, e *entry) error {
 	events, err := m.rows("SELECT "+eventColumns+" FROM "+table+" v JOIN entity n ON n.no = v.entity WHERE v.entity = ?", no)
 	for _, row := range events {
 		head := appendHead(nil, str(row[1]), uint64(num(row[2])), str(row[3]))
@@ -176,7 +197,7 @@ func (m *sealing) rewriteEvents(table string, no int64, e *entry, template bool)
 			return err
 		}
 		old := string(canon[len(head):])
-		body, err := m.rewrite(old, template)
+		body, err := m.rewrite(old)
 		if err == nil && (body != old || e.shared != nil && str(row[3]) == entropy.JobSubmitted) {
 			crc := sealCRC(crc32.Checksum(append(head, body...), castagnoli), uint64(num(row[0])))
 			err = m.w.exec("UPDATE "+table+" SET body = ?, crc = ? WHERE entity = ? AND version = ?",
@@ -193,8 +214,9 @@ func (m *sealing) rewriteEvents(table string, no int64, e *entry, template bool)
 var envPointer = lazyregexp.New(`^((/attrs)?(/spec)?(/job)?|/edits/\d+/change/set)/env$`)
 
 // rewrite seals the variables in a JSON text. All other bytes stay, because verification compares them with a replay.
-func (m *sealing) rewrite(text string, template bool) (string, error) {
-	if !strings.Contains(text, `"env":{`) {
+func (m *sealing) rewrite(text string) (string, error) {
+	exported := m.entity.OfJob || strings.Contains(text, `"here":{`) || strings.Contains(text, `"batch":{`) // a job's edit has neither
+	if !exported || !strings.Contains(text, `"env":{`) {
 		return text, nil
 	}
 	var out strings.Builder
@@ -212,24 +234,32 @@ func (m *sealing) rewrite(text string, template bool) (string, error) {
 		old, err := d.ReadValue()
 		var object []byte
 		if err == nil {
-			object, err = m.sealObject(old, template)
+			object, err = m.sealObject(old)
 		}
 		if err != nil {
 			return "", err
 		}
 		end := int(d.InputOffset())
 		out.WriteString(text[done:end-len(old)] + string(object))
-		done, m.changed = end, m.changed || !bytes.Equal(object, old)
+		done = end
 	}
 }
 
 // sealObject replaces the values in a JSON object of variables.
-func (m *sealing) sealObject(object []byte, template bool) (out []byte, err error) {
-	var env map[string]string
-	if err := json.Unmarshal(object, &env); err != nil {
+func (m *sealing) sealObject(object []byte) (out []byte, err error) {
+	v := m.entity
+	if err := json.Unmarshal(object, &v.Env); err != nil {
 		return nil, err
 	}
-	sealed, err := m.seal(env, template)
+	if !v.OfJob {
+		v.Template = v.Env
+	}
+	sealed, err := m.seal(v)
+	if err == nil && !m.changed && !maps.Equal(sealed, v.Env) {
+		// A warning, because "entropy up" hides lower levels on a terminal.
+		m.log.Warn("upgrading the journal: encrypting the variables of earlier jobs")
+		m.changed, err = true, m.eachBatch((*checker).seal) // new seals must not hide damage
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -238,7 +268,7 @@ func (m *sealing) sealObject(object []byte, template bool) (out []byte, err erro
 	for d.PeekKind() == '"' {
 		t, _ := d.ReadToken()
 		name := t.String()
-		if value, _ := d.ReadValue(); sealed[name] != env[name] {
+		if value, _ := d.ReadValue(); sealed[name] != v.Env[name] {
 			end := int(d.InputOffset())
 			out, done = appendString(append(out, object[done:end-len(value)]...), sealed[name]), end
 		}

@@ -48,11 +48,14 @@ func TestPlainVariablesAreSealed(t *testing.T) {
 		wal, _ := os.ReadFile(path + "-wal")
 		return bytes.Contains(append(file, wal...), []byte("topsecret"))
 	}
-	if !reopen(func(map[string]string, bool) (map[string]string, error) { return nil, errors.New("the store is full") }) {
+	if !reopen(func(Variables) (map[string]string, error) { return nil, errors.New("the store is full") }) {
 		t.Fatal("a failed migration changed the journal")
 	}
-	if reopen(func(env map[string]string, _ bool) (map[string]string, error) {
-		env = maps.Clone(env)
+	if reopen(func(v Variables) (map[string]string, error) {
+		env := maps.Clone(v.Env)
+		if env[jobs.EnvIndex] != "" && v.Template["SEED"] != "1" || env["LAST"] != "" && v.Template != nil {
+			t.Errorf("the variables are %+v", v)
+		}
 		for name := range env {
 			if name != "SEED" && !strings.HasPrefix(name, "ENTROPY_") {
 				env[name] = "sealed"
@@ -73,5 +76,5 @@ func TestPlainVariablesAreSealed(t *testing.T) {
 			t.Errorf("job %s is %+v, %v", id, got, err)
 		}
 	}
-	reopen(func(map[string]string, bool) (map[string]string, error) { panic("the migration ran twice") })
+	reopen(func(Variables) (map[string]string, error) { panic("the migration ran twice") })
 }

@@ -57,7 +57,7 @@ func (r *Request) Admit(ctx context.Context, subs []entropy.Submission) ([]Submi
 			return nil, err
 		}
 		if admitted[i].Ticket = ticket; ticket.refused == nil && !r.firing {
-			sub.Spec.Env, ticket.refused = r.seal(ctx, sub.Spec.Env, &sub.Spec, sub.Array)
+			ticket.refused = r.sealSubmission(ctx, sub)
 		}
 	}
 	return admitted, nil

@@ -13,21 +13,36 @@ import (
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
+// sealSubmission puts the variables of a new job or array into the form that is stored.
+func (r *Request) sealSubmission(ctx context.Context, sub *entropy.Submission) (err error) {
+	var template *sealed.Template
+	if a := sub.Array; a != nil {
+		template = &sealed.Template{Replace: a.Replace, Params: []string{}}
+		for _, p := range a.Params {
+			template.Params = append(template.Params, p.Name)
+		}
+	}
+	sub.Spec.Env, err = r.seal(ctx, sub.Spec.Env, &sub.Spec, template)
+	return err
+}
+
 // seal returns the variables that a caller gives to a job, in the form that is stored. They are sealed if the job has
-// its submitter's shell environment. array is the job's array, or nil if it is not one and belongs to none.
-func (r *Request) seal(ctx context.Context, env map[string]string, job *entropy.JobSpec, array *entropy.ArraySpec) (map[string]string, error) {
+// its submitter's shell environment. template is nil unless the job is an array or belongs to one.
+func (r *Request) seal(ctx context.Context, env map[string]string, job *entropy.JobSpec, template *sealed.Template) (map[string]string, error) {
 	if _, err := r.gate.Variables.Open(env); err != nil { // a made-up reference would count as a use of another tenant's content
 		return nil, err
 	}
 	if job.Here == nil && job.Batch == nil || len(env) == 0 || (&entropy.JobSpec{Handler: "valid", Env: env}).Validate() != nil {
 		return env, nil // the caller refuses invalid variables
 	}
-	template := func(string, string) bool { return false }
-	if array != nil && job.Batch == nil {
-		template = sealed.Templates(cmp.Or(env[jobs.EnvLiteral], job.Env[jobs.EnvLiteral]), cmp.Or(array.Replace, jobs.DefaultReplace))
+	if template != nil {
+		template.Literal, template.Replace = cmp.Or(env[jobs.EnvLiteral], job.Env[jobs.EnvLiteral]), cmp.Or(template.Replace, jobs.DefaultReplace)
+		if job.Batch != nil {
+			template.Replace = ""
+		}
 	}
 	env, blob := r.gate.Variables.Seal(env, func(name, value string) bool {
-		return value == redact.Hidden || value == sealed.Erased || slices.Contains(job.ParamNames(), name) || template(name, value)
+		return value == redact.Hidden || value == sealed.Erased || slices.Contains(job.ParamNames(), name) || template != nil && template.Fills(name, value)
 	})
 	if blob == nil || r.dryRun {
 		return env, nil
@@ -41,11 +56,11 @@ func (r *Request) seal(ctx context.Context, env map[string]string, job *entropy.
 
 // sealChange is like seal, for the variables that an edit or a retry sets in an existing job or array.
 func (r *Request) sealChange(ctx context.Context, env map[string]string, old *entropy.Job) (map[string]string, error) {
-	var array *entropy.ArraySpec
+	var template *sealed.Template
 	if old.Array != nil || old.Spec.Env[jobs.EnvIndex] != "" {
-		array = &entropy.ArraySpec{Replace: old.Spec.Env[jobs.EnvReplace]}
+		template = &sealed.Template{Replace: old.Spec.Env[jobs.EnvReplace]}
 	}
-	return r.seal(ctx, env, &old.Spec, array)
+	return r.seal(ctx, env, &old.Spec, template)
 }
 
 // sealRetry returns a copy of a retry's changes, with the variables in the form that is stored.

@@ -59,7 +59,7 @@ class Generation:
         generator = next((key[1] for key, old in self._sent.items() if _is_generator(old.value) and pickler.sent.get(key) == old), None)
         if generator:
             raise InvalidRequest(f"the script has changed {name}, so the random generator {generator} would repeat its numbers",
-                                 "pass each call a seed as an argument", "invalid")
+                                 "create the generator in the call, from a seed that is an argument", "invalid")
         if self.number + 1 == WARN_AT:
             log.warning("the script keeps changing variables that calls use, such as %s. Each change resets all their variables, "
                         "including random generators, and repeats any initializer; pass such a value as an argument", name)
@@ -77,7 +77,8 @@ class Generation:
 
 
 def _is_generator(value: Any) -> bool:
-    return type(value).__name__ in ("Random", "RandomState", "Generator")  # of random, NumPy and PyTorch
+    kind = type(value)
+    return kind.__name__ in ("Random", "RandomState", "Generator") and kind.__module__.startswith(("random", "numpy.random", "torch._C"))
 
 
 def _lookup(cls: type | None, name: str) -> Any:

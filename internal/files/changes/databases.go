@@ -81,13 +81,15 @@ func (f *fetcher) pairDatabases(ctx context.Context, all []*change, undone func(
 		}
 		switch {
 		case !f.localStays(ctx, db, local):
-			if local.version != absent && f.differs(ctx, db) {
+			rivaled, err := local.version != absent && f.differs(ctx, db), f.clearLogs(ctx, db)
+			if f.unwritable.failed(name, err); rivaled && err == nil { // otherwise the old log is still there
 				f.rivaled = append(f.rivaled, name)
 			}
-			f.unwritable.failed(name, f.clearLogs(ctx, db))
 		case wasRead && db.main != nil && !f.localStays(ctx, db, unread):
-			f.rivaled = append(f.rivaled, name)
-			f.unwritable.failed(name, f.moveDatabase(ctx, db.main, unread.version, local))
+			err := f.moveDatabase(ctx, db.main, unread.version, local)
+			if f.unwritable.failed(name, err); err == nil {
+				f.rivaled = append(f.rivaled, name)
+			}
 		default:
 			f.setAside(db, dropped)
 		}
@@ -138,6 +140,10 @@ func (f *fetcher) settleDatabases(ctx context.Context) (err error) {
 		}
 	}
 	for _, name := range f.rivaled {
+		main, log := f.dir.record.latest[name], f.dir.record.latest[name+walSuffix]
+		if log.ended < main.ended && log.version == f.dir.version(ctx, name+walSuffix) { // an earlier release left it, and it would undo the database
+			continue
+		}
 		if failed := f.dir.readLog(ctx, name, true); failed != nil && !errors.Is(failed, errNoWAL) {
 			err = cmp.Or(err, fmt.Errorf("apply %s%s: %w", name, walSuffix, failed))
 		}

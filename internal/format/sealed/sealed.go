@@ -129,14 +129,14 @@ func (b *Box) Open(env map[string]string) (map[string]string, error) {
 	return opened, nil
 }
 
-// Shown returns a job with the values of its sealed variables, in every version of its spec. They are [Erased] if its
-// files were deleted or cannot be read. It does not modify j, which may be nil.
-func (b *Box) Shown(j *entropy.Job) *entropy.Job {
+// Shown returns a job with the values of its sealed variables, in every version of its spec. They are [Erased] if erased
+// is true, or if they cannot be read. It does not modify j, which may be nil.
+func (b *Box) Shown(j *entropy.Job, erased bool) *entropy.Job {
 	if j == nil || j.Spec.Here == nil && j.Spec.Batch == nil {
 		return j
 	}
 	show := func(env *map[string]string) {
-		if opened, err := b.Open(*env); err == nil && j.FilesDeletedAt == nil {
+		if opened, err := b.Open(*env); err == nil && !erased {
 			*env = opened
 			return
 		}
@@ -185,14 +185,21 @@ func (b *Box) read(hash string) (values map[string]string, err error) {
 	return values, err
 }
 
-// placeholder matches the named placeholders of [jobs.JobSpec.FillFor].
-var placeholder = lazyregexp.New(`(^|[^$])\{([\pL\pN_]+|[\pL\pN_]*\.stem)\}`)
+// placeholder matches the named placeholders of [jobs.JobSpec.FillFor]. Its group is the name, which is empty for a line.
+var placeholder = lazyregexp.New(`\{([\pL\pN_]*)(?:\.stem)?\}`)
 
-// Templates returns a function that reports whether a variable contains a placeholder of an array, and so must stay
-// plain text. literal is the value of [jobs.EnvLiteral], and replace is the array's unnamed placeholder, or "".
-func Templates(literal, replace string) func(name, value string) bool {
-	names := strings.Fields(literal)
-	return func(name, value string) bool {
-		return (placeholder().MatchString(value) || replace != "" && strings.Contains(value, replace)) && !slices.Contains(names, name)
+// Template describes the placeholders of an array. A variable that contains one must stay plain text.
+type Template struct {
+	Literal string   // the value of [jobs.EnvLiteral]
+	Replace string   // the unnamed placeholder, or "" if it is not replaced in variables
+	Params  []string // nil if they are not known, so that any name counts
+}
+
+// Fills reports whether a member may get its own value of a variable.
+func (t *Template) Fills(name, value string) bool {
+	found := t.Replace != "" && strings.Contains(value, t.Replace)
+	for _, m := range placeholder().FindAllStringSubmatch(value, -1) {
+		found = found || m[0] != "{}" && (t.Params == nil || m[1] == "" || slices.Contains(t.Params, m[1]))
 	}
+	return found && !slices.Contains(strings.Fields(t.Literal), name)
 }

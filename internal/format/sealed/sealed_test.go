@@ -34,9 +34,10 @@ func boxOf(t *testing.T, s store, cluster string) *Box {
 func TestSealAndOpen(t *testing.T) {
 	s := store{}
 	b := boxOf(t, s, "lab")
-	env := map[string]string{"KEY": "topsecret", "JSON": `{"a":"topsecret {n}"}`, "OUT": "run-{n}", "ENTROPY_TOKEN": "topsecret", "ENTROPY_LITERAL": "JSON"}
-	stored, blob := b.Seal(env, Templates("JSON", ""))
-	if again, _ := b.Seal(env, Templates("JSON", "")); !maps.Equal(again, stored) {
+	env := map[string]string{"KEY": "topsecret{m}", "JSON": `{"a":"topsecret {n}"}`, "OUT": "run-{n}", "ENTROPY_TOKEN": "topsecret", "ENTROPY_LITERAL": "JSON"}
+	template := Template{Literal: "JSON", Params: []string{"n"}}
+	stored, blob := b.Seal(env, template.Fills)
+	if again, _ := b.Seal(env, template.Fills); !maps.Equal(again, stored) {
 		t.Error("equal variables were sealed differently")
 	}
 	if !Is(stored["KEY"]) || !Is(stored["JSON"]) || !Is(stored["ENTROPY_TOKEN"]) || stored["OUT"] != "run-{n}" || bytes.Contains(blob.Data, []byte("topsecret")) {

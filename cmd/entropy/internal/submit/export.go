@@ -44,7 +44,7 @@ func (e Exporter) Add(spec *entropy.JobSpec, env map[string]string) error {
 		case e.inheritSecret(spec, name, value):
 			delete(env, name)
 		case credential().MatchString(value):
-			e.App.Notef("%s is not exported, because it holds an Entropy token", cli.Printable(name))
+			e.App.Remarkf("%s is not exported, because it holds an Entropy token", name)
 			delete(env, name)
 		case !utf8.ValidString(name + value):
 			e.App.Notef("warning: %s is not exported, because it is not UTF-8 text", cli.Printable(name))

@@ -1,8 +1,10 @@
 package submit
 
 import (
+	"cmp"
 	"maps"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -125,11 +127,13 @@ func (f *Flags) checkHeader(sub *entropy.Submission) error {
 	if usesParam(strings.Join(slices.Concat(sub.Spec.Command, sub.Spec.Artifacts, slices.Collect(maps.Values(sub.Spec.Env))), " "), name) {
 		return nil
 	}
-	quoted := regexp.MustCompile(`[$"'{\x00]` + name + `([^\pL\pN_]|$)`)
+	quoted := regexp.MustCompile(`[$"'{(.\x00]` + name + `([^\pL\pN_]|$)`)
 	for _, word := range append(strings.Fields(strings.Join(sub.Spec.Command, " ")), f.script) {
 		text := []byte(word)
-		if info, err := os.Stat(word); err == nil && info.Mode().IsRegular() {
-			text, _ = smallfile.Read(word) // an unreadable or large file counts as not using the name
+		for _, file := range []string{word, filepath.Join(cmp.Or(f.ProjectDir, sub.Spec.Cwd), word)} {
+			if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() {
+				text, _ = smallfile.Read(file) // an unreadable or large file counts as not using the name
+			}
 		}
 		if quoted.Match(text) {
 			return nil
