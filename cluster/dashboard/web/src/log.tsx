@@ -5,7 +5,7 @@ import { address, get, job, Problem } from "./api";
 import { ended, lostOn } from "./jobfacts";
 import { pulse } from "./live";
 import { fileOf } from "./names";
-import { attempt } from "./parts";
+import { attempt, tell } from "./parts";
 import { hms, ms, number, readable, size, span } from "./words";
 
 const tail = 64 << 10; // bytes of each stream that are shown at first
@@ -79,10 +79,11 @@ function useOutput(s: Source, live: boolean) {
   return { pieces, earlier, error, pruned };
 }
 
-/** chunks reads a whole stream. */
-async function* chunks(s: Source, stream: Stream) {
+/** chunks reads a whole stream, and calls cut if output is missing from it. */
+async function* chunks(s: Source, stream: Stream, cut?: () => void) {
   for (let at = 0; ; ) {
     const c = await read(s, stream, at, 4 << 20);
+    if (c.cut || c.pruned) cut?.();
     yield bytes(c.data);
     if (c.eof || c.next === at) return;
     at = c.next;
@@ -109,15 +110,18 @@ async function* find(s: Source, stream: Stream, text: string): AsyncGenerator<Hi
 /** download saves what the view shows, in full, with a heading before each part if there are several. */
 async function download(name: string, sources: Source[], streams: Stream[]) {
   const parts: BlobPart[] = [], a = document.createElement("a");
+  let whole = true;
+  const cut = () => void (whole = false);
   for (const s of sources)
     for (const stream of streams) {
       if (sources.length * streams.length > 1) parts.push(`${parts.length ? "\n" : ""}==> attempt ${s.attempt}, ${stream} <==\n`);
-      for await (const b of chunks(s, stream)) parts.push(b);
+      for await (const b of chunks(s, stream, cut)) parts.push(b);
     }
   a.href = URL.createObjectURL(new Blob(parts, { type: "text/plain" }));
   a.download = `${name.replace(/[^\w.-]+/g, "_")}.log`;
   a.click();
   setTimeout(() => URL.revokeObjectURL(a.href), 60_000);
+  if (!whole) tell("The saved log is incomplete: some output was cut, lost or pruned.", true);
 }
 
 export function Log({ j }: { j: Job }) {

@@ -199,7 +199,7 @@ export function SubmitDialog({ from, instead, cron = "", close }: { from?: Parti
         <div class="grid">
           {field("name", "Name")}{field("queue", "Queue", "default")}{field("tenant", "Tenant", who()?.tenant || "default")}{field("priority", "Priority", "-100 to 100")}
           {field("cpu", "CPUs", "any")}{field("mem", "Memory", "as in 8Gi")}{field("gpu", "GPUs", "none")}{field("model", "GPU model", "as in h100")}
-          {field("timeout", "Time limit", "as in 2h")}{field("attempts", "Attempts", "3")}{field("array", "Array", "as in 0-99%10")}{field("cron", "Schedule", "as in 0 3 * * *")}
+          {field("timeout", "Time limit", "as in 2h")}{field("attempts", "Attempts", "as in 3")}{field("array", "Array", "as in 0-99%10")}{field("cron", "Schedule", "as in 0 3 * * *")}
         </div>
         <details open={!!(instead || from?.require || from?.gpu_mem || from?.any_of || from?.nodes || written(from?.resources, ownField))}><summary>Where it runs</summary>
           <div class="grid two-wide">
