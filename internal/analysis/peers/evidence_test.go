@@ -154,3 +154,23 @@ func TestNamedActorsHaveNoUsualDuration(t *testing.T) {
 		t.Errorf("the actor is timed, or is not grouped by its kind: %q, %+v", m.Stuck(busy.ID), keyOf(busy))
 	}
 }
+
+func TestDebuggingEngagesNoBrake(t *testing.T) {
+	for gap, brakes := range map[time.Duration]int{time.Minute: 0, time.Millisecond: 1} {
+		m := New()
+		m.Worker(&jobs.Worker{ID: "w", State: jobs.WorkerAlive}, epoch)
+		m.Worker(&jobs.Worker{ID: "other", State: jobs.WorkerAlive}, epoch)
+		for i := range 8 {
+			now := epoch.Add(time.Duration(i) * gap)
+			j := running(fmt.Sprint(i), entropy.JobSpec{Command: []string{"python3", "a.py"}, Here: new(entropy.Here)}, now)
+			j.CreatedAt = now
+			m.Job(j, now)
+			j = done(j, now)
+			j.State, j.Attempts[0].End, j.Attempts[0].Reason = entropy.Failed, jobs.EndFailed, entropy.ReasonExit
+			m.Job(j, now)
+		}
+		if got := m.Brakes().Brakes; len(got) != brakes {
+			t.Errorf("with a job every %s, the brakes are %+v", gap, got)
+		}
+	}
+}

@@ -103,11 +103,21 @@ func (r *record) blame(f outcome) {
 	}
 }
 
-// failed records a failed attempt.
+// reactionTime is the least time in which a user sees a failure and submits again. A script that fills the queue is faster.
+const reactionTime = 2 * time.Second
+
+// failed records a failed attempt. The failures of a user who is debugging a program count as one.
 func (m *Monitor) failed(j *entropy.Job, t *entropy.Attempt, now time.Time) {
 	s := m.seat(j.TenantName(), t.WorkerID, now)
 	r, o := s.record(ownerOf(j, t)), outcomeOf(j, t, retried, now)
 	s.tenant.failed = true
+	if o.draft = j.Spec.Here != nil && o.Array == "" && t.Reason == entropy.ReasonExit; o.draft && !r.Braked {
+		seen := o.submitted // the user had seen the failures before this time
+		if j.Spec.Console == nil {
+			seen = seen.Add(-reactionTime)
+		}
+		r.drop(func(x outcome) bool { return x.draft && !x.At.After(seen) })
+	}
 	switch {
 	case passing(j, t):
 		o.Verdict = deferred

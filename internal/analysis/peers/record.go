@@ -24,6 +24,7 @@ type outcome struct {
 	Lost     *loss `json:",omitempty"` // set if the job failed permanently
 
 	submitted time.Time // when the job was submitted; zero for scheduled runs, which all have the same code
+	draft     bool      // the program of a single --here job failed
 }
 
 type verdict uint8
