@@ -17,8 +17,11 @@ import (
 const (
 	// workTimeout is how long processes may go on working after a run's first process has exited.
 	workTimeout = 5 * time.Minute
-	// filterTimeout is how long filters may be idle. They may be waiting for a network, or be monitors that have inherited a pipe.
+	// filterTimeout is how long filters may be idle, unless one has been seen with unread input. They
+	// may be waiting for a network, or be monitors that have inherited a pipe.
 	filterTimeout = 10 * time.Second
+	// maxAnswer is the unread input, in bytes, that does not count. A monitor may have inherited the pipe of "echo y |".
+	maxAnswer = 64
 
 	// Processes are idle if all of them sleep in most of so many samples, which take about half a second.
 	idleSamples    = 25
@@ -34,12 +37,14 @@ type lingering struct {
 	timeout time.Duration // see workTimeout
 	stopped func() bool
 
-	ended      []string // the names of the idle processes that are killed
-	unfinished string   // the name of a process that was still working at the timeout
+	behind     map[int]bool // by PID, the filters that have been seen with unread input
+	ended      []string     // the names of the idle processes that are killed
+	unfinished string       // the name of a process that was still working at the timeout
 }
 
 // await returns when the processes have exited or are idle, or at the timeout. The leader must have exited but not been reaped.
 func (l *lingering) await() {
+	l.behind = map[int]bool{}
 	failed := false // then only filters finish, because the others may be waiting for the leader in a busy loop
 	_ = l.as.Do(func() error { failed = system.Failed(l.tree.leader); return nil })
 	backoff, began := retry.Backoff{First: time.Millisecond, Max: sampleInterval}, time.Now()
@@ -66,11 +71,11 @@ func (l *lingering) await() {
 		switch {
 		case len(now.filters) == 0 && (idle || failed):
 			return
-		case time.Since(worked) > filterTimeout, late && idle:
+		case now.behind == "" && (time.Since(worked) > filterTimeout || late && idle):
 			l.kill(now.filters)
 			return
 		case late:
-			l.unfinished = name
+			l.unfinished = cmp.Or(now.behind, name)
 			return
 		}
 	}
@@ -100,6 +105,7 @@ func (l *lingering) report(c *jobs.Completion) {
 // sample is the state of the processes at one moment.
 type sample struct {
 	busy            string // the name of a busy process, or ""
+	behind          string // the name of a filter that has, or has had, unread input
 	filters, others []namedProcess
 }
 
@@ -122,6 +128,9 @@ func (l *lingering) sample() (s sample) {
 		a := doing[pid]
 		if a.Busy {
 			s.busy = cmp.Or(a.Name, "a process")
+		}
+		if l.behind[pid] = l.behind[pid] || readsPipe(pid) && a.Unread > maxAnswer; l.behind[pid] {
+			s.behind = cmp.Or(a.Name, "a filter")
 		}
 		if readsPipe(pid) || hasAncestor(all, p, readsPipe) {
 			s.filters = append(s.filters, namedProcess{p, a.Name})

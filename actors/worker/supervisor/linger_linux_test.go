@@ -55,6 +55,16 @@ func TestUnfinishedWorkFailsTheJob(t *testing.T) {
 	})
 }
 
+func TestAFilterWithUnreadInputFailsTheJob(t *testing.T) {
+	e := testEngine(t, t.TempDir())
+	e.workTimeout = 0
+	it := sh("a", "")
+	it.Assignment.Spec.Command = []string{"bash", "-c", "exec > >(sleep 600; cat); seq 100"}
+	if c := run1(t, e, it).Completion; c.Outcome != jobs.OutcomeFailed || !strings.Contains(c.Message, "was still working") {
+		t.Errorf("completion %+v", c)
+	}
+}
+
 func TestLingeringProcessesCanBeStopped(t *testing.T) {
 	everyWay(t, func(t *testing.T, e *Engine) {
 		begin(t, e, sh("a", "while :; do :; done &"))

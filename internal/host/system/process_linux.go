@@ -137,7 +137,14 @@ func activityOf(pid int) (a Activity) {
 		}
 	}
 	input, _ := os.Readlink(dir + "/fd/0")
-	_, _ = fmt.Sscanf(input, "pipe:[%d]", &a.Pipe)
+	if _, err := fmt.Sscanf(input, "pipe:[%d]", &a.Pipe); err != nil {
+		return a
+	}
+	if fd, err := unix.Open(dir+"/fd/0", unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC|unix.O_NOCTTY, 0); err == nil {
+		n, _ := unix.IoctlGetUint32(fd, unix.TIOCINQ) // FIONREAD; 0 on error
+		a.Unread = int(n)
+		unix.Close(fd)
+	}
 	return a
 }
 
