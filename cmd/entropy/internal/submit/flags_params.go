@@ -20,8 +20,12 @@ import (
 
 var (
 	namedPlaceholder = lazyregexp.New(`(?:^|[^$])\{([\pL_][\pL\pN_]*(?:\.\w*)?)\}`) // {NAME} or {NAME.suffix}, but not the shell's ${NAME}
-	shellVariable    = lazyregexp.New(`\$\{?([\pL\pN_]+)`)
-	unexpandedList   = lazyregexp.New(`^\d+-\d+$|\*`) // a range as for --array, or a file pattern
+
+	// In an array without parameters, the first is a misspelling or GNU parallel's, unless the job also has the second.
+	foreignPlaceholder = lazyregexp.New(`(?:^|[^$])(\{(?:[\pL_][\pL\pN_]*|[./#%]{1,2})\})`)
+	ownPlaceholder     = lazyregexp.New(`\{(\.stem)?\}|ENTROPY_(INDEX|LINE)|^\./` + ScriptName)
+	shellVariable      = lazyregexp.New(`\$\{?([\pL\pN_]+)`)
+	unexpandedList     = lazyregexp.New(`^\d+-\d+$|\*`) // a range as for --array, or a file pattern
 )
 
 // ListsMembers reports whether the flags describe an array.
@@ -77,7 +81,7 @@ func prefixed(source string, err error) error {
 	return cli.Usagef("%s: %s", source, e.Message).WithHint("%s", e.Hint)
 }
 
-// checkPlaceholders refuses variables and braces that an array with parameters would not fill as the user expects. With
+// checkPlaceholders refuses variables and braces that an array would not fill as the user expects. With
 // --replace, the user has declared that the program has braces of its own. The spec must not have the exported environment yet.
 func checkPlaceholders(sub *entropy.Submission) error {
 	if sub.Array == nil {
@@ -88,18 +92,27 @@ func checkPlaceholders(sub *entropy.Submission) error {
 			return cli.Usagef("%s is both a parameter and a variable of --env", p.Name).WithHint("each parameter is also a variable, so rename one of them")
 		}
 	}
-	if len(sub.Array.Params) == 0 || sub.Array.Replace != "" {
+	if sub.Array.Replace != "" {
 		return nil
 	}
 	words := slices.Concat(sub.Spec.Command, sub.Spec.Artifacts, slices.Sorted(maps.Values(sub.Spec.Env)))
 	text := strings.Join(words, " ")
+	const keep = "to keep the program's own braces, add --replace @@"
+	if len(sub.Array.Params) == 0 {
+		for _, word := range words {
+			m := foreignPlaceholder().FindStringSubmatch(word)
+			if m != nil && !strings.ContainsAny(word, ` "'`) && !ownPlaceholder().MatchString(text) {
+				return cli.Usagef("%s is not replaced, and the job has no {}", m[1]).WithHint("write {} for the member's index or line; " + keep)
+			}
+		}
+		return nil
+	}
 	var names, unused []string
 	for _, p := range sub.Array.Params {
 		if names = append(names, p.Name); !usesParam(text, p.Name) {
 			unused = append(unused, p.Name)
 		}
 	}
-	const keep = "to keep the program's own braces, add --replace @@"
 	if len(unused) == len(names) && strings.Contains(text, jobs.DefaultReplace) {
 		return cli.Usagef("{} is the member's index, and the job uses no parameter, such as {%s}", names[0]).
 			WithHint("write {NAME} for a value, or read a plain list with --each-line; " + keep)
