@@ -124,3 +124,6 @@ func ActorHistory(ctx context.Context, c *Control, large int64) (map[string]int6
 	err := c.retention.MeasureActorHistory(ctx, large)
 	return c.retention.ActorHistory(ctx, large), err
 }
+
+// WithVariables returns a job with the values of its sealed variables.
+func (c *Control) WithVariables(j *entropy.Job) *entropy.Job { return c.variables.Shown(j, false) }

@@ -48,7 +48,7 @@ func TestOpensWhatWasStored(t *testing.T) {
 					t.Errorf("job %s: %v", was.ID, err)
 					continue
 				}
-				if j.State != was.State && !isDue(was) || j.Number != was.Number || j.Attempt != was.Attempt || j.Held != was.Held ||
+				if j = c.WithVariables(j); j.State != was.State && !isDue(was) || j.Number != was.Number || j.Attempt != was.Attempt || j.Held != was.Held ||
 					!reflect.DeepEqual(j.Spec, was.Spec) || !slices.Equal(j.Artifacts, was.Artifacts) || !j.CreatedAt.Equal(was.CreatedAt) {
 					t.Errorf("job %s is %+v, was %+v", was.ID, j, was)
 				}
