@@ -22,6 +22,7 @@ import (
 // restored/, it prints the number and exits.
 const countForever = `cd "$ENTROPY_CHECKPOINT_DIR"
 if [ -e restored/n ]; then cat restored/n; cmp restored/n restored/again && [ "$(wc -c < restored/luggage)" = 1000000 ]; exit; fi
+[ "$ENTROPY_ATTEMPT" = 1 ] || { ls -lR restored >&2; exit 1; }
 n=0
 while :; do
   n=$((n+1)); mkdir next; echo $n > next/n; echo $n > next/again; head -c 1000000 /dev/urandom > next/luggage
@@ -53,7 +54,10 @@ func TestCheckpointMovesToAnotherMachine(t *testing.T) {
 	w1.killAll()
 	saved := l.until(c, id, "its loss", func(j *entropy.Job) bool { return j.State != entropy.Running })
 	l.worker("w2", 1)
-	j := l.untilState(c, id, entropy.Succeeded)
+	j := l.until(c, id, "its end", func(j *entropy.Job) bool { return j.State.Terminal() })
+	if log, err := c.Log(t.Context(), entropy.LogQuery{JobID: id, Stream: "stderr"}); j.State != entropy.Succeeded {
+		t.Fatalf("the job is %+v, with the log %q, %v", j, log.Data, err)
+	}
 	last := saved.Checkpoints[len(saved.Checkpoints)-1]
 	if len(saved.Checkpoints) != 3 || last.Attempt != 1 || j.Attempt < 2 || j.Attempts[0].Reattached > 0 || len(j.Checkpoints) != 0 {
 		t.Errorf("kept %+v, then %+v", saved.Checkpoints, j)
