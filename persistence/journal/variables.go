@@ -14,6 +14,7 @@ import (
 	"maps"
 	"math"
 	"strings"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
@@ -38,7 +39,7 @@ func (w *writer) sealVariables(ctx context.Context, clusterID string, seal Seale
 	}
 	if err == nil && state == "" {
 		m := &sealing{w: w, ctx: context.WithoutCancel(ctx), clusterID: clusterID, seal: seal, log: log, shared: make(map[string]*sharedSpec)}
-		if err = w.chore(func(*writer) error { return m.run() }); err == nil && m.changed {
+		if err = w.chore(func(*writer) error { return m.run(ctx) }); err == nil && m.changed {
 			w.chain, state = m.chain, "rewritten"
 		}
 	}
@@ -60,6 +61,7 @@ type sealing struct {
 
 	entity  Variables              // the context of the entity that is being rewritten
 	shared  map[string]*sharedSpec // the rewritten specs, by the key of the old one
+	last    [2]string              // the entity's latest variables, before and after; its first event repeats those of its spec
 	changed bool
 	chain   chain // the newest seal afterward
 }
@@ -72,13 +74,20 @@ const selectExporters = `SELECT no, name, spec ->> '$.array.of' FROM (
 	WHERE iif((instr(spec, '"here":{') OR instr(spec, '"batch":{')) AND json_valid(spec), ifnull(spec -> 'here', spec -> 'batch') IS NOT NULL, 0)
 	UNION ALL SELECT no, name, NULL FROM entity WHERE name GLOB 'schedule:*'`
 
-func (m *sealing) run() error {
+// run rewrites the journal, and gives up once stop is done.
+func (m *sealing) run(stop context.Context) error {
 	entities, err := m.rows(selectExporters)
+	var reported time.Time
 	for i, array := 0, ""; i < len(entities) && err == nil; i++ {
+		if m.changed && time.Since(reported) > 10*time.Second {
+			// A warning, because "entropy up" hides lower levels on a terminal.
+			m.log.Warn("upgrading the journal: encrypting the variables of earlier jobs", "jobs_done", i, "jobs", len(entities))
+			reported = time.Now()
+		}
 		if of := str(entities[i][2]); of != array {
 			array, err = of, m.loadTemplate(of)
 		}
-		if err == nil {
+		if err = cmp.Or(err, stop.Err()); err == nil {
 			err = m.rewriteEntity(num(entities[i][0]), str(entities[i][1]))
 		}
 	}
@@ -137,7 +146,7 @@ func (m *sealing) eachBatch(end func(*checker, sealRow) error) error {
 // rewriteEntity seals the variables in an entity's events and in the rows that are derived from them.
 func (m *sealing) rewriteEntity(no int64, name string) (err error) {
 	kind, id := entropy.SplitEntity(name)
-	m.entity.OfJob = kind == entropy.KindJob
+	m.entity.OfJob, m.last = kind == entropy.KindJob, [2]string{}
 	rewrite := func(text string) string {
 		if err == nil {
 			text, err = m.rewrite(text)
@@ -232,15 +241,16 @@ func (m *sealing) rewrite(text string) (string, error) {
 			continue
 		}
 		old, err := d.ReadValue()
-		var object []byte
-		if err == nil {
+		if err == nil && string(old) != m.last[0] {
+			var object []byte
 			object, err = m.sealObject(old)
+			m.last = [2]string{string(old), string(object)}
 		}
 		if err != nil {
 			return "", err
 		}
 		end := int(d.InputOffset())
-		out.WriteString(text[done:end-len(old)] + string(object))
+		out.WriteString(text[done:end-len(old)] + m.last[1])
 		done = end
 	}
 }
@@ -256,8 +266,6 @@ func (m *sealing) sealObject(object []byte) (out []byte, err error) {
 	}
 	sealed, err := m.seal(v)
 	if err == nil && !m.changed && !maps.Equal(sealed, v.Env) {
-		// A warning, because "entropy up" hides lower levels on a terminal.
-		m.log.Warn("upgrading the journal: encrypting the variables of earlier jobs")
 		m.changed, err = true, m.eachBatch((*checker).seal) // new seals must not hide damage
 	}
 	if err != nil {

@@ -198,8 +198,10 @@ type Template struct {
 // Fills reports whether a member may get its own value of a variable.
 func (t *Template) Fills(name, value string) bool {
 	found := t.Replace != "" && strings.Contains(value, t.Replace)
-	for _, m := range placeholder().FindAllStringSubmatch(value, -1) {
-		found = found || m[0] != "{}" && (t.Params == nil || m[1] == "" || slices.Contains(t.Params, m[1]))
+	if strings.Contains(value, "{") { // most values have none, and the pattern is far slower
+		for _, m := range placeholder().FindAllStringSubmatch(value, -1) {
+			found = found || m[0] != "{}" && (t.Params == nil || m[1] == "" || slices.Contains(t.Params, m[1]))
+		}
 	}
 	return found && !slices.Contains(strings.Fields(t.Literal), name)
 }
