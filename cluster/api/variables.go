@@ -30,7 +30,7 @@ func (s *Server) shownJob(ctx context.Context, records rights.Records, j *entrop
 	j = redactJob(ctx, records, j)
 	erased := j != nil && j.FilesDeletedAt != nil
 	if j != nil && j.Array != nil && sealed.Hashes(j.Spec.Env) != nil { // only its members record the deletion
-		first, err := records.Job(ctx, jobs.MemberID(j.ID, j.Array.First))
+		first, err := records.Job(ctx, entropy.MemberID(j.ID, j.Array.First))
 		erased = err == nil && first.FilesDeletedAt != nil
 	}
 	return s.conf.Variables.Shown(j, erased)
