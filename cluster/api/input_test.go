@@ -94,7 +94,7 @@ func TestContentType(t *testing.T) {
 	body := `{"spec":{"command":["true"]}}`
 	var packed bytes.Buffer
 	z := gzip.NewWriter(&packed)
-	if _, err := io.CopyN(z, zeros{}, 50<<20); err != nil {
+	if _, err := io.CopyN(z, zeros{}, 1<<20); err != nil { // 1 KB; the refusal could interrupt the upload of more
 		t.Fatal(err)
 	}
 	if err := z.Close(); err != nil {
