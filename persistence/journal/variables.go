@@ -92,18 +92,18 @@ func (m *sealing) run(stop context.Context) error {
 		}
 	}
 	if err != nil || !m.changed {
-		return errors.Join(err, m.w.exec("INSERT INTO meta(k, v) VALUES ('variables', 'sealed')"))
+		return errors.Join(err, m.exec("INSERT INTO meta(k, v) VALUES ('variables', 'sealed')"))
 	}
 	for key, s := range m.shared {
 		if key != s.key {
-			err = errors.Join(err, m.w.exec("DELETE FROM shared_spec WHERE key = ?", key))
+			err = errors.Join(err, m.exec("DELETE FROM shared_spec WHERE key = ?", key))
 		}
 	}
 	return errors.Join(err, m.eachBatch(func(k *checker, s sealRow) error {
 		m.chain = k.sum()
 		k.start(m.chain)
-		return m.w.exec("UPDATE batch_seal SET sha256 = ? WHERE last_seq = ?", m.chain[:], int64(s.last))
-	}), m.w.exec("INSERT INTO meta(k, v) VALUES ('variables', 'rewritten')"))
+		return m.exec("UPDATE batch_seal SET sha256 = ? WHERE last_seq = ?", m.chain[:], int64(s.last))
+	}), m.exec("INSERT INTO meta(k, v) VALUES ('variables', 'rewritten')"))
 }
 
 // loadTemplate makes an array's variables the template of the next jobs. Its members then share one sealed value.
@@ -114,6 +114,15 @@ func (m *sealing) loadTemplate(array string) error {
 		return err
 	}
 	return json.Unmarshal([]byte(env), &m.entity.Template)
+}
+
+// exec executes a statement, unless the transaction has ended. After some errors, such as a full disk, SQLite rolls
+// it back by itself, and would then commit each further statement alone.
+func (m *sealing) exec(sql string, args ...driver.Value) error {
+	if m.w.AutoCommit() {
+		return errors.New("the transaction was rolled back")
+	}
+	return m.w.exec(sql, args...)
 }
 
 // rows returns all rows of a query, so that the caller can change its tables.
@@ -171,10 +180,10 @@ func (m *sealing) rewriteEntity(no int64, name string) (err error) {
 	if shared != nil {
 		spec = string(shared.shorten([]byte(spec)))
 	}
-	return errors.Join(err, m.w.exec("UPDATE job_spec SET spec = ? WHERE ordinal = ?", spec, no),
-		m.w.exec("UPDATE job_record SET record = ? WHERE ordinal = ?", record, no),
-		m.w.exec("UPDATE base SET record = ?, crc = ? WHERE no = ?", base, crc, no),
-		m.w.exec("UPDATE doc SET record = ? WHERE kind = ? AND id = ?", doc, kind, id),
+	return errors.Join(err, m.exec("UPDATE job_spec SET spec = ? WHERE ordinal = ?", spec, no),
+		m.exec("UPDATE job_record SET record = ? WHERE ordinal = ?", record, no),
+		m.exec("UPDATE base SET record = ?, crc = ? WHERE no = ?", base, crc, no),
+		m.exec("UPDATE doc SET record = ? WHERE kind = ? AND id = ?", doc, kind, id),
 		m.rewriteEvents("event", no, &entry{shared: shared}), m.rewriteEvents("kept_event", no, &entry{shared: shared}))
 }
 
@@ -193,8 +202,11 @@ func (m *sealing) sharedSpec(stored string) (*sharedSpec, error) {
 		return nil, err
 	}
 	spec, err := m.rewrite(old.spec)
+	if err != nil {
+		return nil, err
+	}
 	m.shared[key] = newSharedSpec(old.array, spec)
-	return m.shared[key], errors.Join(err, m.w.storeSharedSpec(m.shared[key]))
+	return m.shared[key], m.w.storeSharedSpec(m.shared[key])
 }
 
 func (m *sealing) rewriteEvents(table string, no int64, e *entry) error {
@@ -209,7 +221,7 @@ func (m *sealing) rewriteEvents(table string, no int64, e *entry) error {
 		body, err := m.rewrite(old)
 		if err == nil && (body != old || e.shared != nil && str(row[3]) == entropy.JobSubmitted) {
 			crc := sealCRC(crc32.Checksum(append(head, body...), castagnoli), uint64(num(row[0])))
-			err = m.w.exec("UPDATE "+table+" SET body = ?, crc = ? WHERE entity = ? AND version = ?",
+			err = m.exec("UPDATE "+table+" SET body = ?, crc = ? WHERE entity = ? AND version = ?",
 				e.packBody(&entropy.Event{Type: str(row[3])}, []byte(body)), int64(crc), no, row[2])
 		}
 		if err != nil {

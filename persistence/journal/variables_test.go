@@ -51,7 +51,7 @@ func TestPlainVariablesAreSealed(t *testing.T) {
 	if !reopen(func(Variables) (map[string]string, error) { return nil, errors.New("the store is full") }) {
 		t.Fatal("a failed migration changed the journal")
 	}
-	if reopen(func(v Variables) (map[string]string, error) {
+	seal := func(v Variables) (map[string]string, error) {
 		env := maps.Clone(v.Env)
 		if env[jobs.EnvIndex] != "" && v.Template["SEED"] != "1" || env["LAST"] != "" && v.Template != nil {
 			t.Errorf("the variables are %+v", v)
@@ -62,7 +62,18 @@ func TestPlainVariablesAreSealed(t *testing.T) {
 			}
 		}
 		return env, nil
-	}) {
+	}
+	change := func(sql string) {
+		if err := j.chore(bg, func(w *writer) error { return w.run(sql) }); err != nil {
+			t.Fatal(err)
+		}
+	}
+	change("CREATE TRIGGER full BEFORE UPDATE ON job_spec BEGIN SELECT RAISE(ROLLBACK, 'as a full disk may'); END")
+	if !reopen(seal) {
+		t.Fatal("a migration that was rolled back changed the journal")
+	}
+	change("DROP TRIGGER full")
+	if reopen(seal) {
 		t.Error("the journal's files still have the plain text")
 	}
 	for id, want := range map[entropy.JobID]map[string]string{
