@@ -41,8 +41,9 @@ func (r *Request) seal(ctx context.Context, env map[string]string, job *entropy.
 			template.Replace = ""
 		}
 	}
+	params := job.ParamNames()
 	env, blob := r.gate.Variables.Seal(env, func(name, value string) bool {
-		return value == redact.Hidden || value == sealed.Erased || slices.Contains(job.ParamNames(), name) || template != nil && template.Fills(name, value)
+		return value == redact.Hidden || value == sealed.Erased || slices.Contains(params, name) || template != nil && template.Fills(name, value)
 	})
 	if blob == nil || r.dryRun {
 		return env, nil

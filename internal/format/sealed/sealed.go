@@ -136,9 +136,11 @@ func (b *Box) Shown(j *entropy.Job, erased bool) *entropy.Job {
 		return j
 	}
 	show := func(env *map[string]string) {
-		if opened, err := b.Open(*env); err == nil && !erased {
-			*env = opened
-			return
+		if !erased {
+			if opened, err := b.Open(*env); err == nil {
+				*env = opened
+				return
+			}
 		}
 		*env = maps.Clone(*env)
 		for name, value := range *env {
