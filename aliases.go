@@ -37,6 +37,7 @@ const (
 	CodeUnavailable  = core.CodeUnavailable
 	CodeUnknown      = core.CodeUnknown
 	CodeDiskFull     = core.CodeDiskFull
+	CodeTurnFailed   = core.CodeTurnFailed
 	CodeStale        = core.CodeStale
 )
 

@@ -132,6 +132,11 @@ func (c *Client) NamedActor(ctx context.Context, tenant string, name jobs.ActorN
 	return fetch[*Job](ctx, c, call{Method: "GET", Path: "/v1/actors", Query: q})
 }
 
+// ExchangeLoans implements [jobs.ActorService].
+func (c *Client) ExchangeLoans(ctx context.Context, runner JobID, r jobs.LoanRequest) (jobs.LoanReply, error) {
+	return fetch[jobs.LoanReply](ctx, c, call{Method: "POST", Path: jobPath(runner, "/loans"), Body: &r, Wait: service.MaxWait, Mutates: true, Repeatable: true})
+}
+
 // CommitTurns implements [jobs.ActorService].
 func (c *Client) CommitTurns(ctx context.Context, id JobID, commit jobs.TurnCommit) (jobs.TurnBatch, error) {
 	return fetch[jobs.TurnBatch](ctx, c, call{Method: "POST", Path: jobPath(id, "/turns"), Body: &commit, Wait: service.MaxWait, Mutates: true, Repeatable: true})

@@ -101,7 +101,10 @@ func (s *System) record(ctx context.Context, o *jobOperation) (*entropy.Job, err
 		}
 		return nil, err
 	}
-	return out.Job.Clone(), nil // the actor's copy must not be modified
+	if _, releases := o.cmd.(apijobs.Unhold); releases && j.Spec.Named != nil {
+		_, err = s.turns.EndBackoff(ctx, j)
+	}
+	return out.Job.Clone(), err // the actor's copy must not be modified
 }
 
 // Bulk implements entropy.Service.

@@ -81,11 +81,10 @@ func (s *System) nameItem(ctx context.Context, h *claims.Hasher, sub *admission.
 // claimChildren matches an actor job's submissions with the children that its earlier attempts created. A matching
 // submission gets that child's idempotency key or ID, so that the child is reused instead of created again.
 func (s *System) claimChildren(ctx context.Context, by *admission.Request, subs []admission.Submission) ([]claims.Named, error) {
-	named := by.Actor().Spec.Named != nil // its outbox starts each child once
-	if named && jobs.SpawnerFrom(ctx).JobID != "" {
-		return nil, turns.OnlyTurns(by.Actor().ID)
+	if by.Actor().RunnerOf() != "" {
+		return nil, turns.ErrOnlyTurns
 	}
-	if named || by.DryRun() {
+	if by.Actor().Spec.Named != nil || by.DryRun() { // an outbox starts each child once
 		return make([]claims.Named, len(subs)), nil
 	}
 	requests, err := s.childRequests(ctx, by, subs)

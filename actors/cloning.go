@@ -353,9 +353,6 @@ func retriedBatch(old *entropy.Job) *entropy.Batch {
 }
 
 func notEnded(j *entropy.Job) error {
-	if j.Spec.Named != nil { // canceling it would discard its state
-		return entropy.Errorf(entropy.CodeConflict, "the named actor %q retries by itself; if it is held, release it to retry at once", j.Spec.Named)
-	}
 	return entropy.Errorf(entropy.CodeConflict, "job %s is %s; only a finished job can be retried", j.ID, j.State).WithHint("cancel it first, or wait")
 }
 

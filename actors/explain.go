@@ -51,6 +51,9 @@ func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	if l := j.Lease; l != nil && j.State == entropy.Running && len(x.Causes) == 0 {
 		x.During(s.registry.Told(l.WorkerID, l.AssignmentID).Phase, l.WorkerID)
 	}
+	if h, _ := s.turns.Whereabouts(ctx, j); h.Text != "" {
+		x.Summary, x.Causes = h.Text, append([]jobs.Hurdle{h}, x.Causes...)
+	}
 	s.explainEvacuation(j, &x)
 	s.explainLoan(j, &x)
 	s.explainBatch(j, &x)
@@ -77,9 +80,6 @@ func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	why := v.(*scheduler.Explained)
 	x.Never = why.Never
 	x.Causes = append(x.Causes, why.Hurdles...)
-	if err := s.turns.ExplainWait(ctx, j, &x); err != nil {
-		return entropy.Explanation{}, err
-	}
 	if j.Parent() != "" {
 		if err := s.explainDeadlock(ctx, j, &x); err != nil {
 			return entropy.Explanation{}, err

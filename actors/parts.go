@@ -83,8 +83,8 @@ func (s *System) newParts() (p parts) {
 	p.ends = &mail.EndIndex{Jobs: cfg.Journal.Jobs, Job: cfg.Journal.Job, History: actorrows.Of(cfg.Journal),
 		Events: s.treeJournal.JobEvents, Bell: s.bell, Open: s.trees.isOpen}
 	p.turns = turns.New(turns.Config{Jobs: s.jobs, Kinds: p.kinds, Operations: s.ops, Bell: s.bell, Disk: p.disk, Events: s.treeJournal.JobEvents,
-		EachWake: cfg.Journal.EachWake, Room: s.messageRoom, Start: s.startChild, Worker: s.registry.Info, Shortage: s.shortage,
-		Now: s.clock.Now, Logger: cfg.Logger})
+		EachWake: cfg.Journal.EachWake, Room: s.messageRoom, Start: s.startChild, Worker: s.registry.Info, Rivals: s.rivals,
+		Explain: s.Explain, Log: p.content.Log, Clock: s.listening.Now, Now: s.clock.Now, Logger: cfg.Logger})
 	p.turnService = p.turns.Service
 	p.mailService = mail.New(mail.Config{Turns: p.turns, Ends: p.ends, TakenOver: s.cfg.TakenOver, Jobs: s.jobs, Operations: s.ops, Bell: s.bell,
 		Events: s.treeJournal.JobEvents, Disk: p.disk, Room: s.messageRoom, Unfinished: s.trees.unfinished})

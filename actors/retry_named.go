@@ -6,12 +6,12 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/kinds"
 	"github.com/entropy-fabric/entropy/actors/internal/turnbox"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-// removed reports whether a job is a named actor that has ended, or is being canceled.
-func removed(j *entropy.Job) bool {
-	return j.Spec.Named != nil && (j.State.Terminal() || j.CancelRequested)
-}
+// removed reports whether a job is a named actor that has ended.
+func removed(j *entropy.Job) bool { return j.Spec.Named != nil && j.State.Terminal() }
 
 // revive brings back a canceled named actor, and returns its new job.
 func (s *System) revive(ctx context.Context, old *entropy.Job) (*entropy.Job, error) {
@@ -22,10 +22,23 @@ func (s *System) revive(ctx context.Context, old *entropy.Job) (*entropy.Job, er
 	return s.jobs.Find(ctx, id)
 }
 
+// retryTurn ends an unfinished named actor's backoff, or restarts its turn.
+func (s *System) retryTurn(ctx context.Context, j *entropy.Job, op entropy.Operation) (*entropy.Job, error) {
+	if j.State == entropy.Retrying && !j.Held {
+		return s.operate(ctx, &jobOperation{j.ID, op, "retry", jobs.Unhold{Operation: op.ID, Principal: core.PrincipalFrom(ctx).String()}})
+	}
+	restarted, err := s.turns.Restart(ctx, j)
+	if err == nil && !restarted {
+		return nil, entropy.Errorf(entropy.CodeConflict, "the named actor %q has no turn that is running or has failed", j.Spec.Named).
+			WithHint("see what it waits for with: entropy explain %d", j.Number)
+	}
+	return j, err
+}
+
 // checkNotReplacement refuses to retry an idle actor that has taken the name of a canceled one. It has no turn to restart,
 // so the caller means the canceled one.
 func (s *System) checkNotReplacement(ctx context.Context, j *entropy.Job) error {
-	if j.Spec.Named == nil || j.Spec.RetryOf != "" || j.State == entropy.Lost || turnbox.Waiting(j) > 0 {
+	if j.Spec.Named == nil || j.Spec.RetryOf != "" || turnbox.Waiting(j) > 0 {
 		return nil
 	}
 	old, err := s.kinds.Predecessor(ctx, j)

@@ -205,7 +205,7 @@ func (s *System) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error
 	}
 	err = s.jobs.Follow(ctx, j)
 	s.noteStopped(j)
-	return s.withRoomWaits(s.withProgress(j)), err
+	return s.kinds.Current(s.withRoomWaits(s.withProgress(j))), err
 }
 
 // Jobs implements entropy.Service.
@@ -239,9 +239,9 @@ func (s *System) Retry(ctx context.Context, id entropy.JobID, op entropy.Operati
 	}
 	switch {
 	case old.State.Terminal():
-	case old.Spec.Named != nil && old.State == entropy.Running: // restart it from its last commit, as for a turn that hangs
-		return s.operate(ctx, &jobOperation{id, op, "retry", jobs.Requeue{Operation: op.ID, Principal: core.PrincipalFrom(ctx).String()}})
-	case old.Array != nil, old.Spec.Named != nil && (old.Awaited() == nil || old.RetryAt == nil):
+	case old.Spec.Named != nil:
+		return s.retryTurn(ctx, old, op)
+	case old.Array != nil:
 		return nil, notEnded(old)
 	default: // reassign a lost job without waiting any longer for its worker
 		return s.operate(ctx, &jobOperation{id, op, "retry", jobs.Reassign{Operation: op.ID}})

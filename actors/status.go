@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/internal/shortage"
+	"github.com/entropy-fabric/entropy/actors/internal/lender"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
@@ -76,11 +76,11 @@ func (s *System) Status(ctx context.Context) (entropy.Status, error) {
 	return st, nil
 }
 
-// shortage returns what a queued job waits for, and the jobs that have held that for long.
-func (s *System) shortage(ctx context.Context, q shortage.Query) (shortage.Report, error) {
-	v, err := s.scheduler.Ask(ctx, q).Await(ctx)
-	short, _ := v.(shortage.Report)
-	return short, err
+// rivals returns the runners for whose places other jobs wait.
+func (s *System) rivals(ctx context.Context) (map[entropy.JobID]lender.Rival, error) {
+	v, err := s.scheduler.Ask(ctx, scheduler.Rivals{}).Await(ctx)
+	rivals, _ := v.(map[entropy.JobID]lender.Rival)
+	return rivals, err
 }
 
 // loadHeld finds the held actors at startup. Pending ones are noted with their next event, which saves a scan of the queue.

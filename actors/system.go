@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/held"
 	"github.com/entropy-fabric/entropy/actors/internal/holders"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/actors/internal/kinds"
 	"github.com/entropy-fabric/entropy/actors/internal/leases"
 	"github.com/entropy-fabric/entropy/actors/internal/missing"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
@@ -109,6 +110,9 @@ func Start(ctx context.Context, cfg Config) (*System, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, err
+	}
+	if err := kinds.ParkActors(ctx, cfg.Journal, cfg.Journal, cfg.Now()); err != nil {
+		return nil, fmt.Errorf("upgrade the named actors: %w", err)
 	}
 	counts, err := cfg.Journal.Counts(ctx)
 	if err != nil {
@@ -219,7 +223,7 @@ func (s *System) load(ctx context.Context) error {
 		return fmt.Errorf("load the job trees: %w", err)
 	}
 	if err := s.turns.Load(ctx); err != nil {
-		return fmt.Errorf("load the named actors: %w", err)
+		return fmt.Errorf("load the runners: %w", err)
 	}
 	if err := s.loadHeld(ctx); err != nil {
 		return fmt.Errorf("load the held actors: %w", err)

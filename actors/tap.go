@@ -158,7 +158,11 @@ func (s *System) onCommit(batch []core.Change) {
 func (s *System) followDocument(state any) {
 	switch state := state.(type) {
 	case *jobs.ActorKind:
-		s.kinds.KindChanged(state)
+		if s.kinds.KindChanged(state) {
+			s.turns.KindChanged(state)
+		}
+	case *auth.Secret:
+		s.turns.SecretChanged(state)
 	case *entropy.DeadLetter:
 		s.actions.LetterChanged(state)
 	case *auth.Enrollment:

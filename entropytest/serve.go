@@ -185,9 +185,9 @@ func (l actorLab) SaveState(ctx context.Context, id entropy.JobID, s jobs.ActorS
 	return l.Memory.SaveState(core.WithPrincipal(ctx, l.who), id, s)
 }
 
-// CommitTurns implements [jobs.ActorService].
-func (l actorLab) CommitTurns(ctx context.Context, id entropy.JobID, c jobs.TurnCommit) (jobs.TurnBatch, error) {
-	return l.Memory.CommitTurns(core.WithPrincipal(ctx, l.who), id, c)
+// ExchangeLoans implements [jobs.ActorService].
+func (l actorLab) ExchangeLoans(ctx context.Context, runner entropy.JobID, r jobs.LoanRequest) (jobs.LoanReply, error) {
+	return l.Memory.ExchangeLoans(core.WithPrincipal(ctx, l.who), runner, r)
 }
 
 // SendNamed implements [jobs.ActorService].

@@ -13,17 +13,22 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const (
-	sendTimeout = time.Minute     // how long to try to store a message if the context has no deadline
-	firstWait   = 5 * time.Second // limits the first request of an ask, whose response confirms that the message is stored
-	heldTimeout = time.Second     // limits the requests that find out why an ask timed out
+	sendTimeout = time.Minute      // how long to try to store a message if the context has no deadline
+	firstWait   = 5 * time.Second  // limits the first request of an ask, whose response confirms that the message is stored
+	lastWait    = time.Second / 20 // an ask's last request ends this long before its deadline, so that its response arrives in time
 )
 
 // ErrRejected is wrapped by the error of [ActorRef.Ask] if the actor or its owner rejected the message.
 var ErrRejected = errors.New("rejected the message")
+
+// ErrTurnFailed is wrapped by the error of [ActorRef.Ask] if the message's turn returned an error, panicked or timed out.
+// The turn had no effect, and asking again with the same [Key] runs it again.
+var ErrTurnFailed = errors.New("the turn failed")
 
 // ActorKind is a kind of named actors with state S and messages M, which are both encoded as JSON.
 type ActorKind[S, M any] struct {
@@ -39,7 +44,7 @@ func DefineActor[S, M any](kind string, options ...Option) ActorKind[S, M] {
 	return ActorKind[S, M]{kind, options}
 }
 
-// Define stores the kind in the cluster, or replaces its spec. Each actor uses the new spec from its next attempt.
+// Define stores the kind in the cluster, or replaces its spec and its runners.
 func (k ActorKind[S, M]) Define(ctx context.Context, lab Lab) error {
 	return repeat(ctx, func() error { return lab.DefineKind(ctx, k.name, *kindSpec(k.name, k.options)) })
 }
@@ -72,7 +77,7 @@ func (a ActorRef[M]) Send(ctx context.Context, lab Lab, body M, options ...entro
 }
 
 // Ask is like Send, but also waits for the message's turn, and decodes its reply into reply unless that is nil. If ctx
-// ends first, the message stays in the mailbox. Asking again with the same [Key] returns the first reply.
+// ends first, the message stays in the mailbox. Asking again with the same [Key] returns the first reply or rejection.
 func (a ActorRef[M]) Ask(ctx context.Context, lab Lab, body M, reply any, options ...entropy.SendOption) error {
 	wait := firstWait
 	if deadline, ok := ctx.Deadline(); ok {
@@ -121,7 +126,9 @@ func (a ActorRef[M]) store(ctx context.Context, lab Lab, body M, wait time.Durat
 	}
 	m.Key, m.Wait = cmp.Or(out.Key, entropy.NewID()), Duration(wait)
 	d := &delivery{lab: lab, message: m}
-	if err := repeat(ctx, func() error { return d.send(ctx) }); err != nil {
+	if err := repeat(ctx, func() error { return d.send(ctx) }); errors.Is(err, ErrTurnFailed) {
+		return nil, err
+	} else if err != nil {
 		return nil, fmt.Errorf("send to %s with the key %q: %w", a.name, m.Key, err)
 	}
 	warnOfIgnoredOptions(ctx, lab, a.name.Kind, a.options)
@@ -140,17 +147,32 @@ func (d *delivery) send(ctx context.Context) error {
 	if err == nil {
 		d.receipt = receipt
 	}
+	if entropy.ErrorCode(err) == entropy.CodeTurnFailed {
+		return turnFailed{err}
+	}
 	return err
 }
 
+type turnFailed struct{ error }
+
+func (e turnFailed) Unwrap() []error { return []error{e.error, ErrTurnFailed} }
+
 // awaitReply repeats a stored message until its receipt has a reply.
 func (d *delivery) awaitReply(ctx context.Context) error {
-	d.message.Wait = Duration(service.MaxWait / 2)
 	for d.receipt.Reply == nil && d.receipt.Rejected == "" {
 		if ctx.Err() != nil {
-			return fmt.Errorf("%s has not replied to message %d, which stays in its mailbox%s: %w", d.message.To, d.receipt.Number, d.whyLate(ctx), ctx.Err())
+			return fmt.Errorf("%s has not replied to message %d, which stays in its mailbox%s: %w", d.message.To, d.receipt.Number,
+				human.InBrackets(d.receipt.Obstacle), ctx.Err())
 		}
-		if err := repeat(ctx, func() error { return d.send(ctx) }); err != nil && !retry.Transient(err) && ctx.Err() == nil {
+		wait := service.MaxWait / 2
+		if deadline, ok := ctx.Deadline(); ok {
+			wait = min(wait, time.Until(deadline)-lastWait)
+		}
+		if d.message.Wait = Duration(wait); wait <= 0 {
+			<-ctx.Done()
+		} else if err := repeat(ctx, func() error { return d.send(ctx) }); errors.Is(err, ErrTurnFailed) {
+			return err
+		} else if err != nil && !retry.Transient(err) && ctx.Err() == nil {
 			return fmt.Errorf("wait for the reply of %s to message %d: %w", d.message.To, d.receipt.Number, err)
 		}
 	}
@@ -158,27 +180,6 @@ func (d *delivery) awaitReply(ctx context.Context) error {
 		return fmt.Errorf("%s %w: %s", d.message.To, ErrRejected, d.receipt.Rejected)
 	}
 	return nil
-}
-
-// whyLate returns a remark for the error of an ask that has timed out, or "" unless the actor is known to be held or
-// to wait for a worker.
-func (d *delivery) whyLate(ctx context.Context) string {
-	if errors.Is(ctx.Err(), context.Canceled) {
-		return ""
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), heldTimeout)
-	defer cancel()
-	j, err := d.lab.NamedActor(ctx, d.message.Tenant, d.message.To)
-	if err != nil {
-		return ""
-	}
-	if j.Actor != nil && j.Actor.HeldSince != nil {
-		return fmt.Sprintf(" (the actor is held: %s)", cmp.Or(j.Actor.LastError, j.Message))
-	}
-	if x, err := d.lab.Explain(ctx, j.ID); err == nil && j.State == entropy.Pending {
-		return fmt.Sprintf(" (the actor is pending: %s)", x.Summary)
-	}
-	return ""
 }
 
 // repeat retries an idempotent call after transient errors, until the deadline of ctx or else for sendTimeout.

@@ -20,7 +20,7 @@ const (
 	maxEffectBytes = 1 << 20
 )
 
-// Turn is a named actor's handling of one message; see [ActorKind.Handle]. Its methods only record effects, which take
+// Turn is a named actor's handling of one message; see [ActorKind.Serve]. Its methods only record effects, which take
 // place once the function has returned without an error. An invalid argument fails the turn at that point.
 // A Turn is not safe for concurrent use, and recording an effect after the function has returned panics.
 type Turn struct {
@@ -46,7 +46,7 @@ type turnKey struct{}
 
 func inTurn(ctx context.Context) bool { return ctx.Value(turnKey{}) != nil }
 
-// Context returns a context that is canceled when the actor must stop. [Current] accepts it.
+// Context returns a context that is canceled when the turn times out or its runner must stop. [Current] accepts it.
 func (t *Turn) Context() context.Context { return t.ctx }
 
 // Name returns the actor's name, without its kind.

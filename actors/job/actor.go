@@ -133,7 +133,7 @@ func (a *Actor) Receive(c *es.Context) {
 		}
 	case *FindMail, FindReply, jobs.PutMail, jobs.ReplyToMail, jobs.FinishMail, claims.Save:
 		a.onMail(c, m)
-	case turnbox.Next, turnbox.Await, turnbox.Change:
+	case turnbox.Lend, turnbox.Await, turnbox.Change:
 		a.onTurns(c, m)
 	case turnbox.Peek:
 		a.onPeek(c)

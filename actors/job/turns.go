@@ -85,8 +85,8 @@ func (a *Actor) onTurns(c *es.Context, message any) {
 		return
 	}
 	switch t := a.turns; m := message.(type) {
-	case turnbox.Next:
-		c.Reply(t.box.Batch(m))
+	case turnbox.Lend:
+		c.Reply(t.box.Lend(m))
 	case turnbox.Await:
 		if !m.Wait || !m.Pending(a.job) {
 			c.Reply(a.job, nil)
@@ -95,6 +95,7 @@ func (a *Actor) onTurns(c *es.Context, message any) {
 		if len(t.waiters) == cap(t.waiters) {
 			t.waiters = slices.DeleteFunc(t.waiters, func(w replyWaiter) bool { return !w.reply.Waiting() })
 		}
+		t.box.Expect(m.Number, m.Asker)
 		t.waiters = append(t.waiters, replyWaiter{m.Number, c.Defer()})
 	case turnbox.Change:
 		if t.queue = append(t.queue, turnRequest{change: m, reply: c.Defer()}); len(t.queue) == 1 {
@@ -184,13 +185,16 @@ func (r *turnRequest) decide(box *turnbox.Box, now time.Time) (events []entropy.
 	if r.decision, err = r.change.Decide(box, now); err != nil || len(r.decision.Events) == 0 {
 		return nil, err
 	}
-	events = make([]entropy.Event, len(r.decision.Events))
-	for i := range events {
-		if events[i], err = r.decision.Events[i].Envelope(); err != nil {
-			return nil, err
-		}
-	}
 	next, err := box.Job().Next(r.decision.Events)
+	if err == nil && next.ActorRecord().TurnRecord().Result != nil {
+		end, _ := next.Decide(jobs.Park{}, now) // it cannot fail
+		r.decision.Events = append(r.decision.Events, end.Events...)
+		next, err = next.Next(end.Events)
+	}
+	events = make([]entropy.Event, len(r.decision.Events))
+	for i := 0; i < len(events) && err == nil; i++ {
+		events[i], err = r.decision.Events[i].Envelope()
+	}
 	if err == nil {
 		box.Follow(next, r.decision.Events)
 	}
@@ -215,7 +219,6 @@ func (a *Actor) onFlushed(c *es.Context, err error) {
 	for i := range group {
 		d := &group[i].decision
 		if group[i].reply.Send(d.Answer, err); err == nil {
-			a.follow(c, &d.Decision)
 			a.answerCommits(d.Events)
 		}
 	}

@@ -204,3 +204,6 @@ const (
 	// roundInterval is how often reservations and preemptions are evaluated.
 	roundInterval = time.Second
 )
+
+// Rivals asks for whose places queued jobs wait. The reply maps the IDs of those runners to a lender.Rival.
+type Rivals struct{}

@@ -101,6 +101,8 @@ func (a *Actor) Receive(c *es.Context) {
 		c.Reply(a.plan.Blockers(m.ID, m.Hurdle), a.broken)
 	case shortage.Query:
 		c.Reply(a.plan.Shortage(m.ID, m.Long, a.cfg.Now()), a.broken)
+	case Rivals:
+		c.Reply(nil, a.broken)
 	case Waits:
 		c.Reply(a.plan.Waits(a.cfg.Now()), a.broken)
 	case Uses:

@@ -23,6 +23,7 @@ const (
 	CodeUnknown      Code = "unknown"       // 503 with outcome unknown, exit 6: the request may or may not have taken effect
 	CodeDiskFull     Code = "disk_full"     // 507, exit 6: nothing was done
 	CodeStale        Code = "stale_session" // 409, exit 5: the worker must register again
+	CodeTurnFailed   Code = "turn_failed"   // 424, exit 1: an actor's turn failed and had no effect; the same key runs it again
 )
 
 // Error is an error that can cross process boundaries. It has a machine-readable code, a human-readable message,

@@ -104,6 +104,7 @@ type OperationRecord struct {
 	ID        string // chosen by the caller, unique per principal
 	Digest    string // hash of the request; a retry with a different digest is a conflict
 	Entity    string // the entity that the operation changed or created
+	Undone    bool   // the change removes the stored record, so that a retry counts as a new operation
 }
 
 // Encode returns the event as JSON. Unlike encoding/json it copies the attrs unchecked, so

@@ -18,13 +18,13 @@ var problemTitles = map[Code]string{
 	CodeInvalid: "Invalid request", CodeUnauthorized: "Credential required", CodeForbidden: "Not allowed",
 	CodeNotFound: "Not found", CodeConflict: "Conflict", CodeSuperseded: "Superseded", CodeTooLarge: "Too large",
 	CodeOverloaded: "Overloaded", CodeInternal: "Internal error", CodeUnavailable: "Unavailable",
-	CodeUnknown: "Outcome unknown", CodeDiskFull: "Disk full", CodeStale: "Stale session",
+	CodeUnknown: "Outcome unknown", CodeDiskFull: "Disk full", CodeStale: "Stale session", CodeTurnFailed: "Turn failed",
 }
 
 var codeStatus = map[Code]int{
 	CodeInvalid: 400, CodeUnauthorized: 401, CodeForbidden: 403, CodeNotFound: 404, CodeConflict: 409,
 	CodeSuperseded: 409, CodeTooLarge: 413, CodeOverloaded: 429, CodeInternal: 500, CodeUnavailable: 503,
-	CodeUnknown: 503, CodeDiskFull: 507, CodeStale: 409,
+	CodeUnknown: 503, CodeDiskFull: 507, CodeStale: 409, CodeTurnFailed: 424,
 }
 
 // HTTPStatus returns the HTTP status of the code, and 500 for an unknown code.

@@ -38,6 +38,9 @@ func (j *Job) ActorRecord() actorlog.ActorRecord { return plain.Value(j.Actor) }
 
 // Sleeping reports whether j is an actor that has no process and is waiting for a message, a timer or the end of a child.
 func (j *Job) Sleeping() bool {
+	if j.Spec.Named != nil {
+		return j.State == Scheduled && !j.hasNewMail()
+	}
 	return j.State == Scheduled && j.Actor != nil && j.Actor.WakeAfter != nil
 }
 

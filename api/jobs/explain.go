@@ -96,6 +96,11 @@ func (j *Job) Explain(now time.Time) Explanation {
 				"its backoff is over, but it is waiting for a retry slot: the policy's limit on concurrent retries has been reached")
 			break
 		}
+		if j.Spec.Named != nil {
+			add(HurdleBackoff, "entropy release "+string(j.ID), "its turn failed, and is retried in %s%s",
+				plain.Value(j.RetryAt).Sub(now).Round(100*time.Millisecond), plain.Detail(j.Message))
+			break
+		}
 		if a := j.LastAttempt(); a != nil && a.End == EndSnoozed {
 			add(HurdleBackoff, "", "attempt %d snoozed %s; the next may start in %s", j.Attempt, a.Message, plain.Value(j.RetryAt).Sub(now).Round(100*time.Millisecond))
 			break

@@ -17,7 +17,7 @@ const LabelKind = "entropy.kind"
 // The types of an [ActorKind]'s events.
 const (
 	ActorKindDefined  = "kind.defined"  // its attrs are the ActorKind
-	ActorKindDeployed = "kind.deployed" // all of its actors have the new definition
+	ActorKindDeployed = "kind.deployed" // its actors' backoffs have ended, and they have its owner
 	ActorKindDeleted  = "kind.deleted"
 )
 
@@ -33,7 +33,7 @@ type ActorKind struct {
 	DefinedBy  string    `json:"defined_by"`
 	DefinedAt  time.Time `json:"defined_at"`
 
-	Deploying bool `json:"deploying,omitempty"` // some of its actors may still have an earlier definition
+	Deploying bool `json:"deploying,omitempty"` // some of its actors may still be in a backoff, or have an earlier owner
 	Deleted   bool `json:"deleted,omitempty"`
 }
 

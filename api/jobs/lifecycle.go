@@ -54,6 +54,7 @@ const (
 	JobFilesDeleted     = "job.files_deleted" // its inputs, artifacts, output and checkpoints were deleted on request
 	JobShared           = "job.shared"        // its owner opened its files to its tenant
 	JobUnshared         = "job.unshared"      // its owner undid that
+	JobParked           = "job.parked"        // a named actor's turns may run again
 	// JobRefunded means that attempts no longer count against the retry limits: a loss was part of an outage, the job
 	// has made progress since, or a failure was the worker's fault.
 	JobRefunded = "job.refunded"

@@ -92,8 +92,8 @@ func (j *Job) sleep(a JobAttrs, now time.Time) Decision {
 // keepSleep converts a reported success into a sleep if the attempt had asked to sleep. Such an attempt should exit
 // with [ExitSnooze], but that code can get lost if the request came from a shell pipeline or from a thread.
 func (c *Complete) keepSleep(j *Job) {
-	if j.Spec.Named != nil {
-		c.normalizeTurns(j)
+	if j.RunnerOf() != "" {
+		c.normalizeRunner(j)
 	}
 	if c.Outcome == OutcomeSucceeded && j.ActorRecord().WakeAfter != nil && c.AssignmentID == j.LastAcked {
 		c.Outcome, c.Reason, c.Snooze = OutcomeFailed, ReasonExit, true
@@ -102,9 +102,9 @@ func (c *Complete) keepSleep(j *Job) {
 
 func (j *Job) hasNewMail() bool { return j.Mail().Last > max(j.ActorRecord().Through, j.Mail().Done) }
 
-// awake appends a wake-up event to d if the job is sleeping.
+// awake appends a wake-up event to d if the job is a sleeping actor job.
 func (j *Job) awake(d Decision, now time.Time) Decision {
-	if j.Sleeping() {
+	if j.Sleeping() && j.Spec.Named == nil {
 		d.Events = append(d.Events, JobEvent{Type: JobEligible, TS: now})
 	}
 	return d
@@ -220,7 +220,7 @@ func (j *Job) applySaved(a *actorlog.ActorRecord, x *actorlog.ActorAttrs, throug
 	a.Children, a.Stateful = a.Unclaimed, true
 }
 
-// wakesKept is how many attempts a sleeping named actor keeps. Each of its events copies them, and each snapshot stores them.
+// wakesKept is how many attempts a named actor keeps from a journal in which it had attempts.
 const wakesKept = 8
 
 func (j *Job) applySlept(e *JobEvent) {

@@ -77,6 +77,10 @@ func (j *Job) Apply(e JobEvent) error {
 func (j *Job) checkEvent(e *JobEvent) error {
 	id := e.Attrs.AssignmentID
 	switch e.Type {
+	case JobParked, JobRetrying:
+		if j.Spec.Named == nil && (e.Type == JobParked || j.State == Scheduled) {
+			return fmt.Errorf("job %s: event %s in state %s is only for a named actor", j.ID, e.Type, j.State)
+		}
 	case JobLimitAnswered:
 		if e.Attrs.Limit == nil || id == "" || e.Attrs.Limit.AssignmentID != id {
 			return fmt.Errorf("job %s: event %s has no limit for assignment %q", j.ID, e.Type, id)
@@ -112,7 +116,7 @@ func (j *Job) checkEvent(e *JobEvent) error {
 			return fmt.Errorf("job %s: event %s names assignment %q, which holds no lease", j.ID, e.Type, id)
 		}
 	case JobReattached, JobLateFailure, JobSucceeded:
-		if id == "" || id != j.LastAcked {
+		if finishes := j.State == Scheduled && j.Spec.Named != nil; !finishes && (id == "" || id != j.LastAcked) {
 			return fmt.Errorf("job %s: event %s names assignment %q, the last ACKed is %q", j.ID, e.Type, id, j.LastAcked)
 		}
 	}
@@ -169,6 +173,8 @@ func (j *Job) apply(e *JobEvent) {
 		j.applyMail(e)
 	case JobRequeued:
 		j.RetryAt = nil
+	case JobParked:
+		j.applyParked(e)
 	case JobCancelRequested:
 		j.CancelRequested = true
 		j.Message = a.Message

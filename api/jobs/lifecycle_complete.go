@@ -150,8 +150,6 @@ func (c *Complete) accept(j *Job, now time.Time) Decision {
 		return accepted(one(JobPreempted, now, a))
 	case c.blamesMessage(j) && !c.snoozes(j):
 		return accepted(j.rejectMessage(a, now))
-	case c.snoozes(j) && j.Spec.Named != nil:
-		return accepted(j.endTurns(a, now))
 	case c.snoozes(j) && j.ActorRecord().WakeAfter != nil:
 		return accepted(j.sleep(a, now))
 	case c.snoozes(j):

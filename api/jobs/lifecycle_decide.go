@@ -28,7 +28,11 @@ type Decision struct {
 func (j *Job) Decide(cmd JobCommand, now time.Time) (Decision, error) {
 	// Truncate to the stored precision, so that events read back unchanged.
 	d, err := cmd.decide(j, now.UTC().Truncate(time.Millisecond))
-	if j.Spec.Persistent && len(d.Events) > 0 {
+	switch {
+	case len(d.Events) == 0:
+	case j.Serving():
+		d.Events = endRunner(d.Events)
+	case j.Spec.Persistent:
 		d.Events = j.holdActor(d.Events)
 	}
 	if _, settles := cmd.(SettleFailure); j.limitsFailures() && len(d.Events) > 0 && !settles {
@@ -79,7 +83,7 @@ func (c Submit) decide(j *Job, now time.Time) (Decision, error) {
 			WithHint("choose another ID, or submit exactly the same job again")
 	}
 	state := Pending
-	if t := c.Spec.NotBefore; c.Blocked || t != nil && t.After(now) || c.Spec.Named != nil && c.Spec.RetryOf != "" { // see resumeNamed
+	if t := c.Spec.NotBefore; c.Blocked || t != nil && t.After(now) || c.Spec.Named != nil {
 		state = Scheduled
 	}
 	d := one(JobSubmitted, now, JobAttrs{Spec: &c.Spec, SpecHash: c.SpecHash, Number: c.Number,
@@ -282,7 +286,7 @@ type Wake struct {
 func (c Wake) decide(j *Job, now time.Time) (Decision, error) {
 	due := func(t time.Time) bool { return !t.IsZero() && !t.After(now) }
 	switch {
-	case j.Sleeping() && c.ChildEnded > *j.Actor.WakeAfter:
+	case j.Spec.Named == nil && j.Sleeping() && c.ChildEnded > *j.Actor.WakeAfter:
 		return j.awake(Decision{}, now), nil
 	case !due(j.WakeAt()), due(j.nextTimer()) && c.Unsettled:
 		return Decision{}, nil
@@ -308,7 +312,7 @@ func (c Wake) decide(j *Job, now time.Time) (Decision, error) {
 		if c.NoRetrySlot {
 			return Decision{}, nil
 		}
-		return one(JobRequeued, now, JobAttrs{}), nil
+		return Decision{Events: j.endBackoff(nil, now)}, nil
 	case Pending:
 		return one(JobFailed, now, JobAttrs{Reason: ReasonQueueTimeout, Message: "no worker accepted it within " + j.Spec.QueueTimeout.String()}), nil
 	case Lost:

@@ -95,9 +95,6 @@ func (j *Job) applyEdited(e *JobEvent) {
 // Outdated reports whether the attempt that holds the lease lacks an edit that only a new attempt can get.
 func (j *Job) Outdated() bool {
 	t := j.editedAttempt()
-	if j.Spec.Named != nil {
-		return t != nil
-	}
 	for i := len(j.Edits) - 1; t != nil && i >= t.Edits; i-- {
 		for _, field := range j.Edits[i].Change.Fields() {
 			if !slices.Contains([]string{fieldRunTimeout, "array", "name", "priority", "retry.max_attempts", "retry.max_losses"}, field) {

@@ -8,26 +8,20 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/patch"
 )
 
-// Redefine gives a named actor the spec and the owner of its kind, and ends its backoff. The actor keeps its labels.
+// Redefine ends a named actor's backoff after its kind has changed. If the kind has a new owner, the actor gets that owner
+// and their spec, but keeps its labels.
 type Redefine struct{ Kind *ActorKind }
 
-func (c Redefine) decide(j *Job, now time.Time) (Decision, error) {
+func (c Redefine) decide(j *Job, now time.Time) (d Decision, _ error) {
 	k, next := c.Kind, c.Kind.Spec
-	next.Name, next.Named, next.Labels, next.RetryOf = j.Spec.Name, j.Spec.Named, j.Spec.Labels, j.Spec.RetryOf
-	change, takeover := changeBetween(&j.Spec, &next), k.Owner != j.Principal || k.OwnedSince.After(j.OwnedSince())
-	if j.Spec.Named == nil || j.State.Terminal() || len(change.Fields()) == 0 && !takeover {
-		return Decision{Repeat: true}, nil
+	if j.Spec.Named != nil && !j.State.Terminal() && (k.Owner != j.Principal || k.OwnedSince.After(j.OwnedSince())) {
+		next.Name, next.Named, next.Labels, next.RetryOf = j.Spec.Name, j.Spec.Named, j.Spec.Labels, j.Spec.RetryOf
+		change := changeBetween(&j.Spec, &next)
+		d = one(JobEdited, now, JobAttrs{Spec: &change.Set, Clear: change.Clear, Principal: k.DefinedBy,
+			Actor: &actorlog.ActorAttrs{Takeover: &actorlog.Takeover{Owner: k.Owner, At: k.OwnedSince}}})
 	}
-	d := one(JobEdited, now, JobAttrs{Spec: &change.Set, Clear: change.Clear, Principal: k.DefinedBy})
-	if takeover {
-		d.Events[0].Attrs.Actor = &actorlog.ActorAttrs{Takeover: &actorlog.Takeover{Owner: k.Owner, At: k.OwnedSince, Revoked: string(j.LastAcked)}}
-		if stop, err := (Requeue{Message: "because its kind has a new owner"}).decide(j, now); err == nil {
-			d.Events, d.Stop = append(d.Events, stop.Events...), stop.Stop
-		}
-	}
-	if j.State == Retrying {
-		d.Events = append(d.Events, JobEvent{Type: JobRequeued, TS: now})
-	}
+	d.Events = j.endBackoff(d.Events, now)
+	d.Repeat = len(d.Events) == 0
 	return d, nil
 }
 
@@ -54,7 +48,7 @@ func (j *Job) applyRedefined(e *JobEvent) {
 	j.resetExclusions()
 }
 
-// SpecVersion returns how often the job's spec has changed, by edits or by new definitions of its kind.
+// SpecVersion returns how often the job's spec has changed, by edits or along with its kind.
 func (j *Job) SpecVersion() int {
 	if j.Spec.Named != nil && j.Actor != nil {
 		return j.Actor.Redefined

@@ -258,7 +258,9 @@ func (c Reattach) decide(j *Job, now time.Time) (Decision, error) {
 }
 
 // canReturn reports whether a lost attempt may still reattach or deliver a result.
-func (j *Job) canReturn(t *Attempt) bool { return !j.State.Terminal() && j.unreported(t) }
+func (j *Job) canReturn(t *Attempt) bool {
+	return !j.State.Terminal() && j.Spec.Named == nil && j.unreported(t)
+}
 
 // unreported reports whether t is the last ACKed attempt, was lost, and has no verdict. A preempted or canceled attempt whose
 // lease ended before its worker confirmed the stop is treated as lost.

@@ -20,7 +20,7 @@ type TimeLimit struct {
 // PendingLimits returns the new time limits that the workers of the running attempt have not answered.
 func (j *Job) PendingLimits() (pending []TimeLimit) {
 	t := j.editedAttempt()
-	if t == nil || j.Spec.Named != nil { // a named actor starts a new attempt instead
+	if t == nil {
 		return nil
 	}
 	edit := len(j.Edits)

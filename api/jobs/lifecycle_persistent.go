@@ -49,10 +49,13 @@ func (j *Job) holdActor(events []JobEvent) []JobEvent {
 	return events
 }
 
-// endBackoff appends the event that queues the job, if it is waiting for a retry.
+// endBackoff appends the event that lets the job run again, if it is waiting for a retry.
 func (j *Job) endBackoff(events []JobEvent, now time.Time) []JobEvent {
-	if j.State != Retrying {
+	switch {
+	case j.State != Retrying:
 		return events
+	case j.Spec.Named != nil:
+		return append(events, JobEvent{Type: JobParked, TS: now})
 	}
 	return append(events, JobEvent{Type: JobRequeued, TS: now})
 }
@@ -74,7 +77,7 @@ func (j *Job) applyPersistent(e *JobEvent) {
 		return
 	case e.Type == JobRequeued: // it must not go ahead of healthy actors
 		j.EligibleAt = e.at()
-	case slices.Contains([]string{JobSlept, JobSnoozed, JobMessageReplied, JobMessagesDone, JobSucceeded, JobFailed, JobCanceled}, e.Type):
+	case slices.Contains([]string{JobSlept, JobSnoozed, JobMessageReplied, JobMessagesDone, JobSucceeded, JobFailed, JobCanceled}, e.Type), j.Serving():
 		a.HeldSince = nil
 	}
 	j.Actor = new(a)
@@ -86,7 +89,7 @@ func (j *Job) explainActorHeld(add func(code, fix, format string, args ...any)) 
 		return
 	}
 	add(HurdleHeld, "entropy release "+string(j.ID), "it has been held since %s, keeps its state and messages, and retries by itself%s",
-		plain.Stamp(*j.Actor.HeldSince), plain.Detail(j.Message))
+		plain.Stamp(*j.Actor.HeldSince), plain.Detail(cmp.Or(j.Actor.LastError, j.Message)))
 }
 
 // SkipMail rejects a waiting message of a persistent actor at its owner's request, and starts a new attempt.

@@ -38,15 +38,13 @@ func (c ResumeActor) decide(j *Job, now time.Time) (Decision, error) {
 // timersPerCommit bounds the size of the events that give a named actor its timers.
 const timersPerCommit = 16
 
-// resumeNamed fills a named actor's job, which was submitted as scheduled. Unless it has messages, the actor begins asleep,
-// so that bringing back thousands starts no process. Only a save can ask for that, so an actor without a state starts once.
+// resumeNamed fills a named actor's job.
 func (c ResumeActor) resumeNamed(now time.Time) (d Decision) {
 	add := func(typ string, a JobAttrs) { d.Events = append(d.Events, JobEvent{typ, now, a}) }
 	commit := func(state json.RawMessage, timers []turnlog.Timer) {
 		add(JobTurnsCommitted, JobAttrs{Mail: &MailAttrs{Bytes: int64(len(state)), Body: state, Turn: &turnlog.Attrs{Commit: &turnlog.Commit{Timers: timers}}}})
 	}
 	if len(c.State) > 0 {
-		add(JobStateSaved, JobAttrs{Actor: &actorlog.ActorAttrs{WakeAfter: new(uint64)}, Mail: new(MailAttrs)})
 		commit(c.State, nil)
 	}
 	for timers := range slices.Chunk(c.Named.Timers, timersPerCommit) {
@@ -55,9 +53,6 @@ func (c ResumeActor) resumeNamed(now time.Time) (d Decision) {
 	for i, m := range c.Named.Messages {
 		add(JobMessageReceived, JobAttrs{Mail: &MailAttrs{Number: uint64(i) + 1, Bytes: int64(len(m.Body)), Body: m.Body, From: core.JobID(m.From),
 			Turn: &turnlog.Attrs{Origin: &m.Origin}}})
-	}
-	if len(c.State) == 0 || len(c.Named.Messages) > 0 {
-		add(JobEligible, JobAttrs{})
 	}
 	return d
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/internal/actorlog"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
 	"github.com/entropy-fabric/entropy/internal/format/turnlog"
 )
 
@@ -17,26 +18,52 @@ const (
 	rejectedKept  = 32
 )
 
-// normalizeTurns interprets a named actor's snooze or exit with status 0. It is a sleep, unless the program ignored its
-// messages. One such snooze is allowed, because a message may arrive just after the program was told to sleep.
-func (c *Complete) normalizeTurns(j *Job) {
-	if c.Outcome != OutcomeSucceeded && (!c.snoozes(j) || j.ActorRecord().Spins == 0) {
-		return
+// Park brings a named actor to rest. One that has finished succeeds once its outbox is empty; before that, the sends of
+// the actor's next job could overtake its own. One that is queued, leased or lost, as in an upgraded journal, is scheduled.
+type Park struct{}
+
+func (Park) decide(j *Job, now time.Time) (d Decision, _ error) {
+	switch {
+	case j.Spec.Named == nil || j.State.Terminal() || j.State == Retrying:
+		return d, nil
+	case j.CancelRequested:
+		return one(JobCanceled, now, JobAttrs{Reason: ReasonCancel, Message: j.Message}), nil
+	case j.Lease != nil:
+		d = one(JobParked, now, JobAttrs{AssignmentID: j.Lease.AssignmentID, WorkerID: j.Lease.WorkerID})
+	case j.State != Scheduled:
+		d = one(JobParked, now, JobAttrs{})
 	}
-	c.Outcome, c.Reason, c.RetryAfter = OutcomeFailed, ReasonExit, 0
-	if c.Snooze = j.ActorRecord().TurnRecord().Progressed || !j.hasNewMail() || j.Outdated() || j.PreemptRequested; !c.Snooze {
-		c.Message = "the program exited without running turns for its messages"
+	if r := j.ActorRecord().TurnRecord(); r.Result != nil && len(r.Outbox) == 0 && !j.hasNewMail() {
+		d.Events = append(d.Events, JobEvent{JobSucceeded, now, JobAttrs{Result: r.Result}})
 	}
+	return d, nil
 }
 
-// endTurns ends a named actor's attempt that has snoozed. The job succeeds if the actor has finished, and otherwise sleeps.
-// Its outbox must be empty first, or the sends of the actor's next job could overtake it.
-func (j *Job) endTurns(a JobAttrs, now time.Time) Decision {
-	if r := j.ActorRecord().TurnRecord(); r.Result != nil && len(r.Outbox) == 0 && !j.hasNewMail() {
-		a.Outcome, a.Reason, a.Message, a.ExitCode, a.Result = OutcomeSucceeded, "", "", nil, r.Result
-		return one(JobSucceeded, now, a)
+func (j *Job) applyParked(e *JobEvent) {
+	if j.Lease != nil {
+		j.endLive(e, EndPreempted)
 	}
-	return j.sleep(a, now)
+	j.RetryAt, j.Message, j.PreemptRequested = nil, "", false
+}
+
+// FailTurn makes a scheduled named actor retry its next turn after a backoff. Its last allowed failure also holds it.
+type FailTurn struct {
+	Kind    *JobSpec // the current definition, for its retry policy
+	Message string
+	After   time.Duration // replaces the backoff, unless it is 0
+	Crashed bool          // the turn seems to have ended its runner
+}
+
+func (c FailTurn) decide(j *Job, now time.Time) (Decision, error) {
+	delay := cmp.Or(min(c.After, maxRetryAfter), c.Kind.Retry.Delay(j.Failures+1, string(j.ID)))
+	a := JobAttrs{Reason: ReasonExit, Message: plain.Cut(c.Message), Counted: CountFailure, RetryAt: new(now.Add(delay).Truncate(time.Millisecond))}
+	if c.Crashed {
+		a.Reason = ReasonLost
+	}
+	if j.Failures+1 >= c.Kind.maxAttempts() {
+		a.Actor = &actorlog.ActorAttrs{Held: true}
+	}
+	return one(JobRetrying, now, a), nil
 }
 
 // applyTurns applies an event to the record of a named actor.
@@ -50,6 +77,13 @@ func (j *Job) applyTurns(e *JobEvent) {
 		}
 	case JobSlept:
 		a.WakeAfter = new(uint64)
+	case JobRetrying:
+		if j.State != Scheduled { // an attempt was lost or refused
+			return
+		}
+		if j.Failures, j.Message, a.LastError = j.Failures+1, e.Attrs.Message, e.Attrs.Message; e.Attrs.Reason == ReasonLost {
+			r.Singly = a.Gaps.Next(j.Mail().Done)
+		}
 	case JobMessageReceived:
 		if r.Inbox = cmp.Or(r.Inbox, j.Version+1); m.Turn != nil && m.Turn.Origin != nil {
 			applyOrigin(&a, &r, m.Turn.Origin, m.Number)

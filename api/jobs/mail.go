@@ -149,9 +149,10 @@ type ActorService interface {
 	// changes nothing. The error is CodeConflict if the message is not waiting.
 	SkipMessage(ctx context.Context, id core.JobID, number uint64) error
 
-	// DefineKind creates a kind in spec.Tenant, or replaces its spec. Each of its actors uses the spec from its next attempt.
+	// DefineKind creates a kind in spec.Tenant, or replaces its spec and its runners.
 	DefineKind(ctx context.Context, kind string, spec JobSpec) error
-	// SendNamed stores a message for a named actor, and creates the actor if it does not exist.
+	// SendNamed stores a message for a named actor, and creates the actor if it does not exist. The error is
+	// CodeTurnFailed if the message's turn failed during the wait. The same key then stores the message again.
 	SendNamed(ctx context.Context, m NamedMessage) (NamedReceipt, error)
 	// NamedActor returns the newest job of a named actor, or CodeNotFound.
 	NamedActor(ctx context.Context, tenant string, name ActorName) (*Job, error)
@@ -159,7 +160,8 @@ type ActorService interface {
 	Kinds(ctx context.Context, tenant string) ([]ActorKind, error)
 	// DeleteKind deletes a kind.
 	DeleteKind(ctx context.Context, tenant, kind string) error
-	// CommitTurns stores turns atomically, and then waits for the next messages. An attempt starts with an empty commit.
-	// Repeating a commit changes nothing. It needs the token of the job's current attempt.
-	CommitTurns(ctx context.Context, id core.JobID, c TurnCommit) (TurnBatch, error)
+	// ExchangeLoans stores a runner's commits, and then waits for loans. It needs the runner's token, and can be repeated.
+	ExchangeLoans(ctx context.Context, runner core.JobID, r LoanRequest) (LoanReply, error)
+	// CommitTurns is ExchangeLoans for a runner that serves one actor. The runner starts with an empty commit.
+	CommitTurns(ctx context.Context, runner core.JobID, c TurnCommit) (TurnBatch, error)
 }

@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/entropy-fabric/entropy/api/internal/plain"
@@ -9,8 +8,6 @@ import (
 
 // Pool makes a job one call of a Python pool that reuses its interpreters. The job's command starts an interpreter. Its
 // worker keeps that process for later calls with the same submitter, pool, files and settings.
-//
-// In a kind of named actors, each wake is such a call. Defining the kind with another ID replaces its interpreters.
 type Pool struct {
 	ID         string `json:"id"`                    // chosen by the client
 	MaxRunning int    `json:"max_running,omitempty"` // how many of the pool's calls may run at once; 0 means no limit
@@ -51,30 +48,10 @@ func (s *JobSpec) validatePool(bad plain.Report) {
 		bad("pool.max_running must not be negative")
 	}
 	switch {
-	case s.Named != nil:
-		s.validateReuse(bad)
 	case s.Actor:
-		bad("an actor job cannot have a pool; only a kind of named actors can reuse interpreters")
+		bad("an actor job cannot have a pool")
 	case s.Handler != "" || s.Image != "" || s.Nodes != nil || s.Checkpoint != nil || s.Console != nil || s.Batch != nil || s.Here != nil ||
 		len(s.Artifacts) > 0:
 		bad("pool cannot be combined with handler, image, nodes, checkpoint, console, batch, here or artifacts")
-	}
-}
-
-// validateReuse checks a named actor with a pool. The options that no kind may have were refused when it was defined.
-func (s *JobSpec) validateReuse(bad plain.Report) {
-	needsGPU := func(n Need) bool { return n.Resources[ResourceGPU] > 0 || n.GPU != "" || n.GPUMemory > 0 }
-	_, data := s.Pool.SplitInputs(s.Inputs)
-	for _, option := range []struct {
-		name string
-		set  bool
-	}{
-		{"GPUs", needsGPU(Need{Resources: s.Resources, GPU: s.GPU, GPUMemory: s.GPUMemory}) || slices.ContainsFunc(s.AnyOf, needsGPU)},
-		{"an image", s.Image != ""}, {"a handler", s.Handler != ""}, {"artifacts", len(s.Artifacts) > 0},
-		{"pool.max_running", s.Pool.MaxRunning > 0}, {"an input named entropy-data-*", len(data) > 0},
-	} {
-		if option.set {
-			bad("a kind with %s cannot reuse its interpreters", option.name)
-		}
 	}
 }

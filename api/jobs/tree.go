@@ -73,9 +73,6 @@ func (j *Job) EndsDescendants() bool {
 // CheckAttempt returns nil if an assignment holds j's lease. The code is CodeUnavailable while
 // the attempt may still be reattached, and otherwise CodeSuperseded.
 func (j *Job) CheckAttempt(id core.AssignmentID) error {
-	if a := j.Actor; a != nil && a.Takeover != nil && a.Takeover.Revoked == string(id) {
-		return core.Errorf(core.CodeSuperseded, "job %s has a new owner, so the token of this attempt is no longer valid", j.ID)
-	}
 	if j.Holds(id) {
 		return nil
 	}

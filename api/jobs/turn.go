@@ -6,21 +6,20 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 )
 
-// TurnBatch holds an actor's next messages.
+// TurnBatch holds the next messages for a runner that serves one actor.
 type TurnBatch struct {
 	Actor    ActorName       `json:"actor,omitzero"`     // set only in response to an empty commit
 	Tenant   string          `json:"tenant,omitempty"`   // likewise
 	State    json.RawMessage `json:"state,omitempty"`    // likewise; nil for a new actor
-	Messages []TurnMessage   `json:"messages,omitempty"` // if there are none, the attempt must snooze, which puts the actor to sleep
+	Messages []TurnMessage   `json:"messages,omitempty"` // if there are none, the runner must exit
 }
 
 // TurnMessage is the input of one turn. At most one of Timer, Ended and Returned is set.
 type TurnMessage struct {
 	Number   uint64          `json:"number"`
-	ID       string          `json:"id"`              // unique to this message, and the same each time that its turn runs
-	Body     json.RawMessage `json:"body,omitempty"`  // nil with Ended or Returned
-	From     ActorName       `json:"from,omitzero"`   // zero unless a turn sent the message
-	Asked    bool            `json:"asked,omitempty"` // a caller sent it with a Wait, and so expects a reply or a rejection
+	ID       string          `json:"id"`             // unique to this message, and the same each time that its turn runs
+	Body     json.RawMessage `json:"body,omitempty"` // nil with Ended or Returned
+	From     ActorName       `json:"from,omitzero"`  // zero unless a turn sent the message
 	Timer    string          `json:"timer,omitempty"`
 	Ended    *ChildEnd       `json:"ended,omitempty"`
 	Returned *ReturnedSend   `json:"returned,omitempty"`
@@ -41,12 +40,15 @@ type ReturnedSend struct {
 	Reason string          `json:"reason"`
 }
 
-// TurnCommit holds the turns for the first messages of the last [TurnBatch], and the state after them.
+// TurnCommit holds the turns for the first messages of a [Loan] or a [TurnBatch], and the state after them.
 type TurnCommit struct {
 	Turns []TurnResult    `json:"turns,omitempty"`
 	State json.RawMessage `json:"state,omitempty"` // at most MaxMailBody bytes; nil means unchanged
-	// Error describes why the next turn failed. The call then returns no messages, and the attempt must fail.
+	// Error describes why the next turn failed. If a caller is waiting for that message, it gets the error, and the actor
+	// goes on. Otherwise the turn is retried after a backoff.
 	Error string `json:"error,omitempty"`
+	// RetryAfter, if set, retries the failed turn even if a caller is waiting. Unless it is 0, it replaces the backoff.
+	RetryAfter *core.Duration `json:"retry_after,omitempty"`
 }
 
 // TurnResult is the outcome of one turn, apart from the state.

@@ -148,7 +148,7 @@ func decodeJSON(b []byte, v any) error {
 	if err == nil {
 		unmarshal := json.Unmarshal
 		switch v.(type) {
-		case *jobs.CompleteRequest, *jobs.TurnCommit, *jobs.NamedMessage:
+		case *jobs.CompleteRequest, *jobs.LoanRequest, *jobs.NamedMessage:
 			unmarshal = fastjson.Unmarshal
 		}
 		err = unmarshal(b, v)

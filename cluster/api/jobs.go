@@ -137,7 +137,7 @@ func (s *Server) visibleJobs(ctx context.Context, f entropy.JobFilter, order str
 	if err != nil {
 		return entropy.JobPage{}, err
 	}
-	if page.Jobs = onlyDescendants(ctx, page.Jobs); byOwnNumber {
+	if page.Jobs = s.onlyDescendants(ctx, page.Jobs); byOwnNumber {
 		page.Jobs = []*entropy.Job{self.Summary()}
 	}
 	folded := map[entropy.JobID][]int{} // page.Folded, without the jobs that the caller may not see

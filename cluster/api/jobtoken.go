@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/actorid"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -58,8 +59,10 @@ func (s *Server) inReach(ctx context.Context, id entropy.JobID, may scope) error
 		return nil
 	}
 	j, err := s.conf.Service.Job(ctx, id)
-	if err == nil && may&descendants != 0 && j.DescendsFrom(caller) {
-		return nil
+	if err == nil {
+		if self := s.actingFor(ctx, caller, j); may&itself != 0 && j.ID == self.ID || may&descendants != 0 && j.DescendsFrom(self) {
+			return nil
+		}
 	}
 	if err == nil && may&relatives != 0 && s.isPeer(ctx, caller, j) {
 		return nil
@@ -84,6 +87,19 @@ func (s *Server) inReach(ctx context.Context, id entropy.JobID, may scope) error
 	return entropy.Errorf(entropy.CodeNotFound, "job %.64s %s job %s, whose token makes this request", id, what, caller.ID)
 }
 
+// actingFor returns the job whose rights the caller has over j. A runner has those of the actor of its kind that is j's root.
+func (s *Server) actingFor(ctx context.Context, caller, j *entropy.Job) *entropy.Job {
+	kind := caller.RunnerOf()
+	if kind == "" || !actorid.Reserved(j.Root()) {
+		return caller
+	}
+	root, err := s.conf.Service.Job(ctx, j.Root())
+	if err != nil || root.Spec.Named == nil || root.Spec.Named.Kind != kind || root.TenantName() != caller.TenantName() || root.Principal != caller.Principal {
+		return caller
+	}
+	return root
+}
+
 // isPeer reports whether the caller is persistent, and j is an actor with the same owner and tenant.
 func (s *Server) isPeer(ctx context.Context, caller, j *entropy.Job) bool {
 	if !caller.Spec.Persistent || !j.Spec.Actor || j.TenantName() != caller.TenantName() || j.Principal != caller.Principal {
@@ -105,6 +121,8 @@ func (s *Server) ownTree(ctx context.Context, f *entropy.JobFilter) error {
 	switch {
 	case caller == nil:
 		return s.notArrays(ctx, ids)
+	case f.Ancestor == "" && f.Parent != "" && caller.RunnerOf() != "":
+		f.Ancestor = f.Parent
 	case f.Ancestor == "":
 		f.Ancestor = caller.ID
 	}
@@ -128,12 +146,12 @@ func (s *Server) notArrays(ctx context.Context, ids []entropy.JobID) error {
 }
 
 // onlyDescendants removes the jobs that a job token must not see, regardless of the filter that selected them.
-func onlyDescendants(ctx context.Context, jobs []*entropy.Job) []*entropy.Job {
+func (s *Server) onlyDescendants(ctx context.Context, jobs []*entropy.Job) []*entropy.Job {
 	caller := callingJob(ctx)
 	if caller == nil {
 		return jobs
 	}
-	return slices.DeleteFunc(slices.Clone(jobs), func(j *entropy.Job) bool { return !j.DescendsFrom(caller) })
+	return slices.DeleteFunc(slices.Clone(jobs), func(j *entropy.Job) bool { return !j.DescendsFrom(s.actingFor(ctx, caller, j)) })
 }
 
 // ownBulk confines a bulk request made with a job token to the descendants of that job. It rejects retries, because
@@ -145,6 +163,8 @@ func (s *Server) ownBulk(ctx context.Context, r *entropy.BulkRequest) error {
 		return refused(core.PrincipalFrom(ctx), "retry jobs")
 	case caller != nil && slices.Contains(r.IDs, caller.ID):
 		return s.inReach(ctx, caller.ID, descendants)
+	case caller != nil && slices.ContainsFunc(r.IDs, actorid.Reserved):
+		return s.inReach(ctx, r.IDs[slices.IndexFunc(r.IDs, actorid.Reserved)], descendants)
 	case len(r.IDs) > 0:
 		return nil
 	}

@@ -68,10 +68,10 @@ func (s *Server) getNamedActor(w *response, r *http.Request) error {
 	return w.result(s.shown(ctx, j), nil)
 }
 
-// visibleActor returns the newest job of a named actor. A job's token finds only that job's own actor.
+// visibleActor returns the newest job of a named actor. A job's token finds only the actors of a runner's kind.
 func (s *Server) visibleActor(ctx context.Context, tenant string, name jobs.ActorName) (*entropy.Job, error) {
-	if caller := callingJob(ctx); caller != nil && (caller.Spec.Named == nil || *caller.Spec.Named != name) {
-		return nil, entropy.Errorf(entropy.CodeNotFound, "actor %.330q is not job %s, whose token makes this request", name, caller.ID)
+	if caller := callingJob(ctx); caller != nil && caller.RunnerOf() != name.Kind {
+		return nil, entropy.Errorf(entropy.CodeNotFound, "actor %.330q is not served by job %s, whose token makes this request", name, caller.ID)
 	}
 	return s.conf.Service.NamedActor(ctx, tenant, name)
 }

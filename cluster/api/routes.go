@@ -211,6 +211,7 @@ func (s *Server) mailRoutes() []route {
 		{"POST", "/v1/jobs/{id}/state", 0, ownJob | itself, quick, withJobID(s.saveState)},
 		{"POST", "/v1/jobs/{id}/ends", 0, ownJob | itself, waiting, withJobID(s.listEnds)},
 		{"POST", "/v1/jobs/{id}/signal", user, ownJob | descendants, quick, withJobID(s.signalJob)},
+		{"POST", "/v1/jobs/{id}/loans", 0, ownJob | itself, waiting, withJobID(s.exchangeLoans)},
 		{"POST", "/v1/jobs/{id}/turns", 0, ownJob | itself, waiting, withJobID(s.commitTurns)},
 		{"POST", "/v1/actors/messages", user, unnamed, waiting, s.sendNamed},
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/api/core"
-	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 )
 
@@ -74,24 +73,6 @@ func (s *Server) secretsOf(ctx context.Context, held entropy.Held) (auth.SecretV
 		return auth.SecretValues{}, err
 	}
 	return secrets.JobSecrets(ctx, held)
-}
-
-// addTokens adds the tokens of the named actors that have no other secrets, so that a wake needs one request less.
-func (s *Server) addTokens(ctx context.Context, reply *jobs.ClaimReply) {
-	for i := range reply.Assignments {
-		a := &reply.Assignments[i]
-		if a.Spec.Named == nil || len(a.Spec.Secrets) > 0 {
-			continue
-		}
-		secrets, err := s.secretsOf(ctx, entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID})
-		if err != nil {
-			continue // the worker then asks for the token, and gets the error
-		}
-		if reply.Secrets == nil {
-			reply.Secrets = map[entropy.AssignmentID]map[string][]byte{}
-		}
-		reply.Secrets[a.AssignmentID] = secrets.Values
-	}
 }
 
 // ownSecret reports whether the secret with this entity ID belongs to the user's tenant.

@@ -8,6 +8,14 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
+func (s *Server) exchangeLoans(w *response, r *http.Request, id entropy.JobID) error {
+	var body jobs.LoanRequest
+	if err := cmp.Or(noQuery(r), readJSON(w, r, largeBody, &body)); err != nil {
+		return err
+	}
+	return w.result(s.conf.Service.ExchangeLoans(r.Context(), id, body))
+}
+
 func (s *Server) commitTurns(w *response, r *http.Request, id entropy.JobID) error {
 	var body jobs.TurnCommit
 	if err := cmp.Or(noQuery(r), readJSON(w, r, largeBody, &body)); err != nil {

@@ -73,7 +73,6 @@ func (s *Server) claim(w *response, r *http.Request) error {
 	}
 	body.Wait = clampWait(body.Wait)
 	reply, err := s.conf.Worker.Claim(r.Context(), body)
-	s.addTokens(r.Context(), &reply)
 	return w.result(reply, err)
 }
 

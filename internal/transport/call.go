@@ -55,7 +55,7 @@ func (q *Request) encode() ([]byte, error) {
 
 func (q *Request) decode(b []byte) error {
 	switch q.Out.(type) {
-	case *jobs.ClaimReply, *service.CompletionReplies, *jobs.TurnBatch, *jobs.NamedReceipt:
+	case *jobs.ClaimReply, *service.CompletionReplies, *jobs.LoanReply, *jobs.NamedReceipt:
 		return fastjson.Unmarshal(b, q.Out)
 	}
 	return json.Unmarshal(b, q.Out)

@@ -43,7 +43,7 @@ func (j *Journal) forgetRecords(ctx context.Context, before time.Time, condition
 			return n, err
 		}
 		if page, err = j.spentRecords(ctx, page); err == nil && len(page) > 0 {
-			err = j.chore(ctx, func(w *writer) error { return w.deleteOperations(page) })
+			err = j.chore(ctx, func(w *writer) error { return w.deleteOperations(page...) })
 		}
 		if err != nil {
 			return n, err
@@ -55,7 +55,7 @@ func (j *Journal) forgetRecords(ctx context.Context, before time.Time, condition
 	}
 }
 
-func (w *writer) deleteOperations(records []core.OperationRecord) error {
+func (w *writer) deleteOperations(records ...core.OperationRecord) error {
 	for i := range records {
 		if err := w.exec("DELETE FROM operation WHERE principal=? AND id=?", records[i].Principal, records[i].ID); err != nil {
 			return err

@@ -32,7 +32,7 @@ type eventRef struct {
 func (p *repair) noteActor(e *rebuilt) {
 	j := e.job
 	revivable := j.Spec.Named != nil && j.State == entropy.Canceled && j.FilesDeletedAt == nil
-	if j.Spec.Actor && (!j.State.Terminal() || j.ActorResumable() || revivable || j.Actor.Unsettled(true)) {
+	if j.Spec.Actor && (!j.State.Terminal() || j.ActorResumable() || revivable || j.Actor.Unsettled()) {
 		p.actors[j.ID] = &survivor{rebuilt: e}
 	}
 	if s := p.actors[j.Parent()]; s != nil && j.State.Terminal() && s.job.Spec.Named == nil && !s.job.State.Terminal() {

@@ -5,14 +5,14 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-// wakeOf returns a job's wake_ms. A named actor with undelivered effects or unfinished children always has one, even
-// after its end, so that the index finds it for a restart and for the queries below.
+// wakeOf returns a job's wake_ms. A named actor with messages, undelivered effects or unfinished children always has one,
+// even after its end, so that the index finds it for a restart and for the queries below.
 func wakeOf(j *entropy.Job) timeColumn {
 	at := j.WakeAt()
 	switch {
 	case !at.IsZero():
 		return milli(&at)
-	case j.Actor.Unsettled(j.State.Terminal()):
+	case j.Actor.Unsettled():
 		return timeColumn{never, true}
 	}
 	return timeColumn{}

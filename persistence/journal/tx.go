@@ -163,8 +163,11 @@ func (t *tx) record(r *request) error {
 		if op == nil {
 			continue
 		}
-		t.wrote = true
-		if _, err := t.w.operation.exec(op.Principal, op.ID, op.Digest, op.Entity, t.w.now()); err != nil {
+		if t.wrote = true; op.Undone {
+			if err := t.w.deleteOperations(*op); err != nil {
+				return err
+			}
+		} else if _, err := t.w.operation.exec(op.Principal, op.ID, op.Digest, op.Entity, t.w.now()); err != nil {
 			return asConflict(err, "operation %s of %s was already carried out", op.ID, op.Principal)
 		}
 	}

@@ -55,6 +55,7 @@ type Request struct {
 	firing  bool // the call submits the stored spec of a schedule or a kind
 	dryRun  bool
 	kind    string // set if the call creates a named actor of this kind
+	runner  bool   // the call creates a runner
 	inputs  *content.Checker
 	records rights.Memo
 }

@@ -50,6 +50,9 @@ func (r *Request) checkEditor(ctx context.Context, j *entropy.Job) error {
 	if within := r.who.Within(); within != "" && within != j.TenantName() {
 		return rights.NotFound(within, "job", string(j.ID))
 	}
+	if err := checkNotRunner(j); err != nil {
+		return err
+	}
 	own, err := rights.Owns(ctx, &r.records, r.who, j)
 	admin := r.who.Role == core.RoleAdmin || r.who.Level == core.RoleAdmin
 	if err == nil && (r.action || r.who.Role == core.RoleJob || !own && !admin) {

@@ -24,38 +24,29 @@ func (g *Gate) AdmitKind(ctx context.Context, from *entropy.Job, name string, sp
 	if err := cmp.Or(err, core.ValidateID("kind", name), checkKindSpec(&spec)); err != nil {
 		return nil, err
 	}
-	spec.Name, spec.Actor, spec.Persistent = "", true, true
-	pool := spec.Pool
-	spec.Pool = nil // it is valid only in a named actor
+	spec.Name, spec.Actor, spec.Persistent, spec.Pool = "", true, true, nil
+	spec.RunTimeout = cmp.Or(spec.RunTimeout, g.WithinTimeLimit(turnTimeout))
 	subs, err := r.Admit(ctx, []entropy.Submission{{Spec: spec}})
 	if err != nil {
 		return nil, err
 	}
 	spec = subs[0].Spec
 	spec.Tenant = rights.Tenant(&spec)
-	if err := cmp.Or(subs[0].Ticket.Err(), addPool(g.Policy(), name, &spec, pool), g.Policy().CheckPriority(spec.Tenant, spec.Priority),
-		r.applyLimits(g.Policy(), &spec)); err != nil {
+	if err := cmp.Or(subs[0].Ticket.Err(), g.Policy().CheckPriority(spec.Tenant, spec.Priority), r.applyLimits(g.Policy(), &spec)); err != nil {
 		return nil, err
 	}
 	return &jobs.ActorKind{Tenant: spec.Tenant, Name: name, Spec: spec, Owner: r.owner, DefinedBy: r.caller}, g.Disk.ChargeInputs(ctx, &spec)
 }
 
-// reuseTimeout is the default run timeout of a kind that reuses its interpreters.
-const reuseTimeout = entropy.Duration(time.Minute)
+// turnTimeout is the default run timeout of a kind, which limits one turn.
+const turnTimeout = entropy.Duration(time.Minute)
 
-// addPool gives a kind its pool, which may be nil, and checks that the kind's actors can use it.
-func addPool(policy *entropy.Policy, kind string, spec *entropy.JobSpec, pool *jobs.Pool) error {
-	if pool == nil {
-		return nil
+// WithinTimeLimit returns d, or the policy's maximum run timeout if that is less.
+func (g *Gate) WithinTimeLimit(d entropy.Duration) entropy.Duration {
+	if l := g.Policy().Limits; l != nil && l.MaxRunTimeout > 0 {
+		return min(d, l.MaxRunTimeout)
 	}
-	timeout := reuseTimeout
-	if l := policy.Limits; l != nil && l.MaxRunTimeout > 0 {
-		timeout = min(timeout, l.MaxRunTimeout)
-	}
-	spec.Pool, spec.RunTimeout = pool, cmp.Or(spec.RunTimeout, timeout)
-	actor := *spec
-	actor.Named = &jobs.ActorName{Kind: kind, Name: kind}
-	return actor.Validate()
+	return d
 }
 
 // checkKindSpec refuses the options that make no sense for jobs that start on demand, sleep and never fail.
@@ -114,6 +105,15 @@ func (g *Gate) BeginActor(k *jobs.ActorKind) (*Request, error) {
 	return r, nil
 }
 
+// BeginRunner is like BeginActor, for a runner. That needs no quota, so that a tenant at a limit can work off its mailboxes.
+func (g *Gate) BeginRunner(k *jobs.ActorKind) (*Request, error) {
+	r, err := g.BeginActor(k)
+	if err == nil {
+		r.kind, r.runner = "", true
+	}
+	return r, err
+}
+
 // BeginChildren begins a request that the control plane makes for an actor. It has the rights of the actor's token, but needs
 // no live attempt. It fails if the actor's owner could no longer submit the actor.
 func (g *Gate) BeginChildren(parent *entropy.Job) (*Request, error) {
@@ -148,4 +148,13 @@ func (r *Request) checkNotNamed(spec *entropy.JobSpec) error {
 	}
 	return entropy.Errorf(entropy.CodeInvalid, "the named actor %.330q cannot be submitted, cloned or edited, or retried with options; "+
 		"a message creates it, and a new definition of its kind changes it", spec.Named)
+}
+
+// checkNotRunner keeps a runner from being retried, cloned or edited.
+func checkNotRunner(j *entropy.Job) error {
+	if kind := j.RunnerOf(); kind != "" {
+		return entropy.Errorf(entropy.CodeInvalid, "job %d is a runner of the kind %s, so it cannot be retried, cloned or edited", j.Number, kind).
+			WithHint("a message starts a runner, and a new definition of the kind changes it")
+	}
+	return nil
 }

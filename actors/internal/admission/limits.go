@@ -58,7 +58,7 @@ func (r *Request) reserve(ctx context.Context, g *jobs.Group, tickets Tickets, k
 		if known[id] || err != nil {
 			return
 		}
-		if err = r.applyLimits(policy, spec); err != nil {
+		if err = r.applyLimits(policy, spec); err != nil || r.runner {
 			return
 		}
 		if t := tickets[id]; t != nil {

@@ -36,7 +36,10 @@ func (r *Request) AdmitRetry(ctx context.Context, x Retry) (*Ticket, error) {
 	if within := r.who.Within(); within != "" && within != x.Old.TenantName() {
 		return nil, rights.NotFound(within, "job", string(x.Old.ID))
 	}
-	var err error
+	err := checkNotRunner(x.Old)
+	if err != nil {
+		return nil, err
+	}
 	if x.Changes, err = r.sealRetry(ctx, x); err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/actorid"
 	"github.com/entropy-fabric/entropy/internal/format/joblabel"
+	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -44,8 +45,8 @@ func (r *Request) Admit(ctx context.Context, subs []entropy.Submission) ([]Submi
 			sub.Spec.Labels = WithLabel(sub.Spec.Labels, label, "")
 		}
 		sub.Spec.Labels = WithLabel(sub.Spec.Labels, jobs.LabelKind, r.kind)
-		if r.kind == "" && actorid.Reserved(sub.ID) {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "the ID %.64q is reserved for a named actor", sub.ID)
+		if r.kind == "" && actorid.Reserved(sub.ID) || !r.runner && runnerid.Is(sub.ID) {
+			return nil, entropy.Errorf(entropy.CodeInvalid, "the ID %.64q is reserved for named actors", sub.ID)
 		}
 		sub.Spec.Actor = sub.Spec.Actor || sub.Spec.Persistent
 		if r.action && len(sub.Spec.Secrets) > 0 { // permission to request an action is not permission to read a secret

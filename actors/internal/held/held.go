@@ -24,7 +24,10 @@ type Index struct {
 }
 
 // group identifies the actors that share an alarm. Actors without a name have no kind.
-type group struct{ tenant, kind string }
+type group struct {
+	tenant, kind string
+	runner       bool
+}
 
 type actor struct {
 	group
@@ -52,6 +55,9 @@ func (x *Index) Changed(before, j *entropy.Job) {
 	a := actor{group{tenant: j.TenantName()}, j.Number, recoveredAt(j)}
 	if j.Spec.Named != nil {
 		a.kind = j.Spec.Named.Kind
+	} else {
+		a.kind = j.RunnerOf()
+		a.runner = a.kind != ""
 	}
 	x.actors[j.ID] = a
 }
@@ -60,7 +66,7 @@ func (x *Index) Changed(before, j *entropy.Job) {
 // ends the alarm of an actor that stays awake and has no message with which to show progress.
 func recoveredAt(j *entropy.Job) time.Time {
 	n := len(j.Attempts)
-	if j.State != entropy.Running || j.Spec.Named != nil || n == 0 || j.Attempts[n-1].StartedAt == nil {
+	if j.State != entropy.Running || n == 0 || j.Attempts[n-1].StartedAt == nil {
 		return time.Time{}
 	}
 	trial := time.Minute
@@ -81,7 +87,7 @@ func (x *Index) Alarms(tenant string, now time.Time) (all []service.Alarm) {
 		}
 	}
 	x.mu.Unlock()
-	byName := func(a, b group) int { return cmp.Or(cmp.Compare(a.tenant, b.tenant), cmp.Compare(a.kind, b.kind)) }
+	byName := func(a, b group) int { return cmp.Compare(fmt.Sprint(a), fmt.Sprint(b)) }
 	for _, g := range slices.SortedFunc(maps.Keys(numbers), byName) {
 		all = append(all, g.alarm(numbers[g]))
 	}
@@ -89,7 +95,12 @@ func (x *Index) Alarms(tenant string, now time.Time) (all []service.Alarm) {
 }
 
 func (g group) alarm(numbers []uint64) service.Alarm {
-	slices.Sort(numbers)
+	if slices.Sort(numbers); g.runner {
+		a := alarms.New(alarms.ActorsHeld, g.tenant+"/"+g.kind+"/", "the program of kind %s in tenant %s fails at its start; its actors keep their "+
+			"states and messages, and retries continue", g.kind, g.tenant)
+		a.Hint = fmt.Sprintf("see the error with entropy logs --stderr %d; after a fix, define the kind again, or retry at once with entropy release %[1]d", numbers[0])
+		return a
+	}
 	which := human.Count(len(numbers), "held actor")
 	selection := strings.Trim(fmt.Sprint(numbers[:min(len(numbers), maxListed)]), "[]")
 	if g.kind != "" {

@@ -115,7 +115,7 @@ func (s *Service) findOrCreate(ctx context.Context, from *entropy.Job, a address
 		return "", err
 	}
 	sub := entropy.Submission{ID: actorid.Next(stem, last), Spec: k.Spec}
-	sub.Spec.Name, sub.Spec.Named = a.jobName(), &a.ActorName
+	sub.Spec.Name, sub.Spec.Named, sub.Spec.Pool = a.jobName(), &a.ActorName, nil
 	results, err := s.cfg.Submit(context.WithoutCancel(ctx), request, []entropy.Submission{sub}) // keep the locks until the outcome is known
 	if err != nil {
 		return "", err

@@ -34,18 +34,17 @@ func (s *Service) DefineKind(ctx context.Context, kind string, spec entropy.JobS
 	if err := ctx.Err(); err != nil { // the caller may have sent a newer definition since giving up
 		return err
 	}
-	changed := true
 	if old := e.kind(); old != nil {
 		takeover, err := s.cfg.Gate.MayChangeKind(ctx, old, next)
 		if err != nil {
 			return err
 		}
 		if !takeover {
-			next.Owner, next.OwnedSince, changed = old.Owner, old.OwnedSince, !sameSpec(&old.Spec, &next.Spec)
+			next.Owner, next.OwnedSince = old.Owner, old.OwnedSince
 		}
 	}
-	if changed {
-		err = s.store(ctx, e, next)
+	if err = s.deploy(ctx, e); err == nil { // an interrupted takeover must reach all actors first
+		err = s.store(ctx, e, next) // also the same spec, because the code on the workers may have changed
 	}
 	if err == nil {
 		err = s.deploy(ctx, e)
@@ -82,12 +81,6 @@ func (s *Service) admit(ctx context.Context, from *entropy.Job, kind string, spe
 	return k, err
 }
 
-func sameSpec(a, b *entropy.JobSpec) bool {
-	x, errA := a.SpecHash()
-	y, errB := b.SpecHash()
-	return errA == nil && errB == nil && x == y
-}
-
 // store records a definition. The caller holds e.defining.
 func (s *Service) store(ctx context.Context, e *entry, k *jobs.ActorKind) error {
 	e.creating.Lock()
@@ -115,14 +108,16 @@ func (s *Service) record(ctx context.Context, e *entry, eventType string, attrs 
 	return err
 }
 
-// deploy gives all actors of a kind its definition, unless that is done. The caller holds e.defining.
+// deploy ends the backoffs of a kind's actors and gives them its owner, unless that is done. The caller holds e.defining.
 func (s *Service) deploy(ctx context.Context, e *entry) error {
 	k := e.kind()
 	if k == nil || !k.Deploying {
 		return nil
 	}
 	f := actorsOf(k)
-	f.Limit = entropy.MaxBatch
+	if f.Limit = entropy.MaxBatch; k.DefinedAt.After(k.OwnedSince) {
+		f.States = []entropy.State{entropy.Retrying}
+	}
 	for more := true; more; more = f.Cursor != "" {
 		page, err := s.cfg.Jobs.Journal.Jobs(ctx, f)
 		if err != nil {

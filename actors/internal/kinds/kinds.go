@@ -1,4 +1,4 @@
-// Package kinds stores the kinds of named actors, creates their actors on demand, and passes new definitions on to them.
+// Package kinds stores the kinds of named actors, and creates their actors and runners on demand.
 package kinds
 
 import (
@@ -55,7 +55,7 @@ func New(cfg Config) Manager { return Manager{&Service{cfg: cfg, interrupted: ma
 // entry holds a kind and its locks, which are taken in this order.
 type entry struct {
 	defining sync.Mutex   // held until a change has reached all actors
-	creating sync.RWMutex // shared while an actor is created, so that no change of the kind misses it
+	creating sync.RWMutex // shared while an actor or a runner is created, so that no change of the kind misses it
 	stored   atomic.Pointer[jobs.ActorKind]
 }
 
@@ -105,8 +105,11 @@ func (m Manager) Load(ctx context.Context, waiting map[string]int) error {
 	return nil
 }
 
-// KindChanged notes a kind's committed state.
-func (m Manager) KindChanged(k *jobs.ActorKind) { m.entryFor(k).stored.Store(k) }
+// KindChanged notes a kind's committed state, and reports whether it was defined or deleted.
+func (m Manager) KindChanged(k *jobs.ActorKind) bool {
+	old := m.entryFor(k).stored.Swap(k)
+	return old == nil || !old.Deploying || k.Deploying || k.Deleted
+}
 
 // Tenant returns the tenant that the caller means, or an error if the caller may not use it.
 func (m Manager) Tenant(ctx context.Context, tenant string) (string, error) {

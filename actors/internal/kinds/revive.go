@@ -99,7 +99,7 @@ func (m Manager) Revive(ctx context.Context, r Revival) (entropy.JobID, error) {
 		return "", err
 	}
 	sub := entropy.Submission{ID: actorid.Next(a.stem(), cmp.Or(later.Newest, r.Old).ID), Spec: k.Spec}
-	sub.Spec.Name, sub.Spec.Named, sub.Spec.RetryOf = a.jobName(), &a.ActorName, r.Old.ID
+	sub.Spec.Name, sub.Spec.Named, sub.Spec.RetryOf, sub.Spec.Pool = a.jobName(), &a.ActorName, r.Old.ID, nil
 	resume, err := r.Resume()
 	if err != nil || r.DryRun {
 		return sub.ID, err

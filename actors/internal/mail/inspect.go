@@ -38,7 +38,8 @@ func (s *Service) InspectActor(ctx context.Context, id entropy.JobID) (v jobs.Ac
 		x.Timers = append(x.Timers, jobs.MessageView{Timer: t.Name, At: t.At, Body: x.body(ctx, t.Version, t.Name)})
 	}
 	if j.Spec.Named != nil {
-		err = cmp.Or(x.addInbox(ctx), x.addRejectedTurns(ctx))
+		h, _ := s.cfg.Turns.Whereabouts(ctx, j)
+		x.Runner, err = h.Text, cmp.Or(x.addInbox(ctx), x.addRejectedTurns(ctx))
 	} else {
 		err = x.addMailbox(ctx)
 	}
@@ -48,7 +49,7 @@ func (s *Service) InspectActor(ctx context.Context, id entropy.JobID) (v jobs.Ac
 // lastError returns the error of a failed turn, or else of the newest attempt that failed, was lost or was refused.
 // It returns "" once the actor has recovered.
 func lastError(j *entropy.Job) string {
-	if text := j.ActorRecord().LastError; text != "" {
+	if text := j.ActorRecord().LastError; text != "" || j.Spec.Named != nil {
 		return text
 	}
 	attempts := j.Attempts

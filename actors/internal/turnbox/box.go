@@ -5,6 +5,7 @@ package turnbox
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -16,7 +17,7 @@ import (
 const (
 	batchMessages = 100
 	batchBytes    = 1 << 20 // a batch ends with the message that reaches this size
-	cachedBytes   = 8 << 10 // the largest state that stays in memory, and the largest mailbox while the actor is not running
+	cachedBytes   = 8 << 10 // the largest state and mailbox that stay in memory while no runner is working on them
 
 	// Piece is how many events a scan reads at once.
 	Piece = 64
@@ -67,6 +68,8 @@ type Box struct {
 
 	waiting []message       // the first waiting messages, in order
 	state   json.RawMessage // nil if there is none, or if it is not cached
+	lent    bool            // a runner is working off the mailbox
+	askers  map[uint64][]*Asker
 }
 
 // message is a waiting message and the version of its event.
@@ -105,15 +108,19 @@ func (b *Box) Follow(j *entropy.Job, events []jobs.JobEvent) {
 			for done = m.Number; len(b.waiting) > 0 && b.waiting[0].Number <= done; {
 				b.waiting[0], b.waiting = message{}, b.waiting[1:]
 			}
+			for _, r := range m.Turn.Commit.Replies {
+				delete(b.askers, r.Number)
+			}
 			if m.Body != nil || m.Turn.Commit.Result != nil {
 				b.state = m.Body
 			}
 		}
 	}
-	if b.job = j; j.Lease == nil && j.Mail().Bytes > cachedBytes {
+	b.job, b.lent = j, b.lent && j.State == entropy.Scheduled && Waiting(j) > 0
+	if !b.lent && j.Mail().Bytes > cachedBytes {
 		b.waiting = nil
 	}
-	if len(b.state) > cachedBytes {
+	if !b.lent && len(b.state) > cachedBytes {
 		b.state = nil
 	}
 }
@@ -181,6 +188,36 @@ type Await struct {
 	Number  uint64
 	Created int64 // see Receipt; 0 means any
 	Wait    bool
+	Asker   *Asker // nil unless the message's sender is the one who waits
+}
+
+// Asker is the sender of a message, waiting for its reply. Only such a caller can be told that the turn has failed.
+type Asker struct {
+	Waiting context.Context //nolint:containedctx // it ends with the wait
+	Key     core.OperationRecord
+}
+
+// Expect notes that a sender waits for the reply to a message. The asker may be nil.
+func (b *Box) Expect(number uint64, a *Asker) {
+	if a == nil {
+		return
+	}
+	if b.askers == nil {
+		b.askers = map[uint64][]*Asker{}
+	}
+	b.askers[number] = append(slices.DeleteFunc(b.askers[number], (*Asker).gone), a)
+}
+
+func (a *Asker) gone() bool { return a.Waiting.Err() != nil }
+
+// asker returns a sender who is waiting for the reply to a message, or nil.
+func (b *Box) asker(number uint64) *Asker {
+	for _, a := range b.askers[number] {
+		if !a.gone() {
+			return a
+		}
+	}
+	return nil
 }
 
 // Pending reports whether the message is waiting in j's mailbox.

@@ -5,38 +5,96 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/turnlog"
 )
 
-// Commit stores an attempt's turns, which must have passed [Normalize]. Repeating it changes nothing. The answer
-// is the number of rejected messages of which no sender learns, as an int, or nil for a repetition.
+// Commit stores the turns of a loan, which must have passed [Normalize]. It changes nothing if the actor has moved on, so
+// the first commit for a position wins. The answer is a [Committed].
 type Commit struct {
-	Assignment entropy.AssignmentID
 	jobs.TurnCommit
+	From   Position
+	Runner *entropy.Job // nil if the control plane reports the failure of a turn
+	Kind   *jobs.ActorKind
+
+	Crashed bool // see jobs.FailTurn
+}
+
+// Committed is the answer to a [Commit].
+type Committed struct {
+	Job    *entropy.Job // as it was before
+	Untold int          // the rejected messages of which no sender learns
 }
 
 // Decide implements [Change].
 func (c *Commit) Decide(b *Box, now time.Time) (d Decision, err error) {
-	j, n := b.job, len(c.Turns)
-	if err := CheckAttempt(j, c.Assignment); err != nil {
-		return d, err
+	j := b.job
+	if !IsOf(j, c.Kind) {
+		return d, entropy.Errorf(entropy.CodeNotFound, "job %s is not an actor of kind %s", j.ID, c.Kind.Name)
 	}
-	// Only this attempt can have advanced the position: a skip or a restore would have made it stale.
-	if n > 0 && c.Turns[n-1].Number <= j.Mail().Done || n == 0 && c.Error == j.ActorRecord().LastError {
+	if j.State != entropy.Scheduled || PositionOf(j) != c.From {
 		return d, nil
 	}
-	m, err := b.commit(&c.TurnCommit, now)
-	d.add(jobs.JobTurnsCommitted, now, entropy.JobAttrs{AssignmentID: c.Assignment, Mail: m})
-	if err == nil {
-		d.Answer, err = b.countUntold(c.Turns)
+	answer := Committed{Job: j}
+	if answer.Untold, err = b.countUntold(c.Turns); err != nil {
+		return d, err
 	}
-	return d, err
+	turns, failed := c.TurnCommit, uint64(0)
+	if asker, number := c.failedAsk(b); asker != nil {
+		turns.Turns, failed = append(slices.Clip(c.Turns), jobs.TurnResult{Number: number, Reject: c.Error}), number
+		if key := asker.Key; key.ID != "" {
+			key.Undone, d.Operation = true, &key
+		}
+	}
+	if d.Answer = answer; len(turns.Turns) > 0 {
+		m, err := b.commit(&turns, now)
+		if err != nil {
+			return d, err
+		}
+		replies := m.Turn.Commit.Replies
+		replies[len(replies)-1].Failed = failed != 0
+		d.add(jobs.JobTurnsCommitted, now, entropy.JobAttrs{Principal: core.Entity(entropy.KindJob, string(c.Runner.ID)), Mail: m})
+	}
+	if c.Error == "" || failed != 0 {
+		return d, nil
+	}
+	return d, c.retry(&d, j, now)
 }
 
-// countUntold counts the turns that reject a message which neither answers an ask nor returns to a sending actor.
+// IsOf reports whether j is an actor of a kind.
+func IsOf(j *entropy.Job, k *jobs.ActorKind) bool {
+	return j.Spec.Named != nil && j.Spec.Named.Kind == k.Name && j.TenantName() == k.Tenant
+}
+
+// failedAsk returns the caller who gets the commit's error instead of a retry, if any, and the number of their message.
+func (c *Commit) failedAsk(b *Box) (*Asker, uint64) {
+	if c.Error == "" || c.RetryAfter != nil || len(c.Turns) >= Waiting(b.job) {
+		return nil, 0
+	}
+	gaps := b.job.ActorRecord().Gaps
+	number := gaps.Number(gaps.Count(c.From.Done) + uint64(len(c.Turns)) + 1)
+	return b.asker(number), number
+}
+
+// retry adds the failure of the turn that follows those in d.
+func (c *Commit) retry(d *Decision, j *entropy.Job, now time.Time) error {
+	j, err := j.Next(d.Events)
+	if err != nil || Waiting(j) == 0 {
+		return err
+	}
+	fail := jobs.FailTurn{Kind: &c.Kind.Spec, Message: c.Error, Crashed: c.Crashed}
+	if c.RetryAfter != nil {
+		fail.After = max(c.RetryAfter.D(), 0)
+	}
+	failure, err := j.Decide(fail, now)
+	d.Events = append(d.Events, failure.Events...)
+	return err
+}
+
+// countUntold counts the turns that reject a message which neither has a waiting caller nor returns to a sending actor.
 func (b *Box) countUntold(turns []jobs.TurnResult) (n int, _ error) {
-	for i := range turns {
+	for i := range min(len(turns), Waiting(b.job)) {
 		if turns[i].Reject == "" {
 			continue
 		}
@@ -44,7 +102,7 @@ func (b *Box) countUntold(turns []jobs.TurnResult) (n int, _ error) {
 		if err != nil {
 			return 0, err
 		}
-		if m.origin().Kind == "" && (m.Turn == nil || !m.Turn.Asked) {
+		if m.origin().Kind == "" && b.asker(m.Number) == nil {
 			n++
 		}
 	}
@@ -54,7 +112,7 @@ func (b *Box) countUntold(turns []jobs.TurnResult) (n int, _ error) {
 // Skip rejects the first waiting message at the owner's request.
 type Skip jobs.SkipMail
 
-// Decide implements [Change]. The job's own decision stops its attempt or ends its backoff.
+// Decide implements [Change]. The job's own decision ends its backoff.
 func (s Skip) Decide(b *Box, now time.Time) (d Decision, err error) {
 	if d.Decision, err = b.job.Decide(jobs.SkipMail(s), now); err != nil || d.Repeat {
 		return d, err
@@ -95,7 +153,7 @@ func (b *Box) commit(c *jobs.TurnCommit, now time.Time) (*jobs.MailAttrs, error)
 	if len(c.Turns) > waiting {
 		return nil, entropy.Errorf(entropy.CodeConflict, "the commit has %d turns, but job %s has %d waiting messages", len(c.Turns), j.ID, waiting)
 	}
-	d := &draft{Inbox: j.ActorRecord().TurnRecord().Inbox, Error: c.Error, job: j, now: now}
+	d := &draft{Inbox: j.ActorRecord().TurnRecord().Inbox, job: j, now: now}
 	event := &jobs.MailAttrs{Number: j.Mail().Done, Turn: &turnlog.Attrs{Commit: &d.Commit}}
 	for i := range waiting {
 		m, err := b.at(i)

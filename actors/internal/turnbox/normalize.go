@@ -28,6 +28,7 @@ func Normalize(c jobs.TurnCommit) (_ jobs.TurnCommit, size Size, _ error) {
 	var n normalizer
 	n.require(len(c.Turns) <= batchMessages, "it has more turns than a batch has messages")
 	n.require(len(c.Turns) > 0 || c.State == nil, "it has a state but no turn")
+	n.require(c.Error == "" || len(c.Turns) == 0 || c.Turns[len(c.Turns)-1].Finish == nil, "no turn may follow one that finishes")
 	c.Turns, c.Error, size.State = slices.Clone(c.Turns), cut(c.Error), n.compact("state", &c.State)
 	for i, effects := 0, 0; i < len(c.Turns) && n.err == nil; i++ {
 		t := &c.Turns[i]

@@ -26,7 +26,7 @@ type Put struct {
 	From      entropy.JobID
 	Principal string
 	Origin    *turnlog.Origin // nil for a message from outside
-	Asked     bool            // see jobs.TurnMessage
+	Asker     *Asker          // nil unless the sender waits for the reply
 	// Key, if it has an ID, is stored with the messages, and the receipt is appended to its Digest. The journal refuses
 	// a key that it already has, whichever job received it.
 	Key core.OperationRecord
@@ -36,21 +36,17 @@ type Put struct {
 type Receipt = outboxkey.Receipt
 
 // Decide implements [Change].
-func (p *Put) Decide(b *Box, now time.Time) (Decision, error) {
-	if err := p.admit(b.job); err != nil {
-		return Decision{}, err
-	}
-	return p.store(b, now), nil
-}
-
-func (p *Put) store(b *Box, now time.Time) (d Decision) {
+func (p *Put) Decide(b *Box, now time.Time) (d Decision, _ error) {
 	j := b.job
+	if err := p.admit(j); err != nil {
+		return d, err
+	}
 	for _, body := range p.Bodies {
 		b.receive(&d, p, body, now)
 	}
-	b.wake(&d, now)
+	b.Expect(d.Events[0].Attrs.Mail.Number, p.Asker)
 	p.receipt(&d, Receipt{Job: j.ID, Created: j.CreatedAt.UnixMilli(), Number: d.Events[0].Attrs.Mail.Number, Version: j.Version + 1})
-	return d
+	return d, nil
 }
 
 // receipt makes r the answer, and stores it under the key.
@@ -67,8 +63,6 @@ func (p *Put) admit(j *entropy.Job) error {
 	switch outside := p.Origin == nil; {
 	case j.State.Terminal():
 		return ErrEnded
-	case j.CancelRequested:
-		return entropy.Errorf(entropy.CodeUnavailable, "actor %q is being canceled; the message was not stored", j.Spec.Named)
 	case outside && (waiting >= jobs.MaxMailbox || bytes+int64(len(p.Bodies[0])) > jobs.MaxMailboxBytes),
 		!outside && !p.Origin.Returned && (waiting >= jobs.MaxMailbox*11/10 || bytes >= jobs.MaxMailboxBytes*11/10):
 		return entropy.Errorf(entropy.CodeConflict, "the mailbox of actor %q is full: it holds %d messages of %d bytes", j.Spec.Named, waiting, bytes)
@@ -81,16 +75,10 @@ func (p *Put) admit(j *entropy.Job) error {
 // receive adds a message to d, which must hold only other messages so far.
 func (b *Box) receive(d *Decision, p *Put, body json.RawMessage, now time.Time) {
 	m := &jobs.MailAttrs{Number: max(b.job.Mail().Last, b.floor) + uint64(len(d.Events)) + 1, Bytes: int64(len(body)), Body: body, From: p.From}
-	if p.Origin != nil || p.Asked {
-		m.Turn = &turnlog.Attrs{Origin: p.Origin, Asked: p.Asked}
+	if p.Origin != nil {
+		m.Turn = &turnlog.Attrs{Origin: p.Origin}
 	}
 	d.add(jobs.JobMessageReceived, now, entropy.JobAttrs{Principal: p.Principal, Mail: m})
-}
-
-func (b *Box) wake(d *Decision, now time.Time) {
-	if len(d.Events) > 0 && b.job.Sleeping() {
-		d.add(jobs.JobEligible, now, entropy.JobAttrs{})
-	}
 }
 
 // Settle removes delivered effects from the outbox, and puts the ends of children into the mailbox. Both happen in one
@@ -114,15 +102,11 @@ func (s *Settle) Decide(b *Box, now time.Time) (d Decision, err error) {
 		reported[end.ID] = true
 		b.receive(&d, &Put{From: end.ID, Origin: &turnlog.Origin{Child: string(end.ID)}}, body, now)
 	}
-	b.wake(&d, now)
 	delivered := func(x turnlog.Effect) bool { return slices.Contains(s.Delivered, x.ID) }
 	if !slices.ContainsFunc(r.Outbox, delivered) {
 		return d, nil
 	}
 	d.add(jobs.JobEffectsDelivered, now, entropy.JobAttrs{Mail: &jobs.MailAttrs{Turn: &turnlog.Attrs{Delivered: s.Delivered}}})
-	if r.Result != nil && len(reported) == 0 && !slices.ContainsFunc(r.Outbox, func(x turnlog.Effect) bool { return !delivered(x) }) {
-		b.wake(&d, now) // a finished actor was only waiting for its outbox, and succeeds with its next attempt
-	}
 	return d, nil
 }
 

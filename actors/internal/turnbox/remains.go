@@ -21,9 +21,6 @@ type Keep struct{ *Put }
 // Decide implements [Change].
 func (k Keep) Decide(b *Box, now time.Time) (d Decision, _ error) {
 	j := b.job
-	if !j.State.Terminal() { // Drain passes them on
-		return k.store(b, now), nil
-	}
 	c := &turnlog.Commit{Inbox: j.ActorRecord().TurnRecord().Inbox}
 	for _, body := range k.Bodies {
 		c.Kept = append(c.Kept, turnlog.Message{Origin: *k.Origin, From: string(k.From), Body: body})

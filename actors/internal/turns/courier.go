@@ -15,7 +15,7 @@ const (
 )
 
 // courier is the actor that schedules rounds of delivery, at most one at a time for each named actor. It needs no durable
-// state: when it starts, it visits every actor that may have work left. It also runs the timers of superseded.go.
+// state: when it starts, it visits every actor that may have work left.
 type courier struct {
 	s       *Service
 	actors  map[entropy.JobID]*agenda
@@ -53,11 +53,6 @@ func (x *courier) Receive(c *es.Context) {
 	case es.Started:
 		x.actors = map[entropy.JobID]*agenda{}
 		x.search(c)
-		for _, id := range x.s.slots.superseded() {
-			x.s.stopIfStalled(c, id)
-		}
-	case checkSuperseded:
-		x.s.stopIfStalled(c, entropy.JobID(m))
 	case search:
 		x.search(c)
 	case searchOver:

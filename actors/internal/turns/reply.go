@@ -17,20 +17,25 @@ const maxSearch = 10 * jobs.MaxMailbox
 
 // AwaitReply is jobs.ActorService's AwaitReply for the job of a named actor.
 func (m Manager) AwaitReply(ctx context.Context, id entropy.JobID, number uint64, wait time.Duration) (jobs.MailReply, error) {
-	reply, err := m.awaitReply(ctx, turnbox.Receipt{Job: id, Number: number}, wait)
-	if reply.Rejected != "" {
+	waiting, done := context.WithTimeout(ctx, min(wait, service.MaxWait))
+	defer done()
+	reply, err := m.awaitReply(ctx, waiting, turnbox.Receipt{Job: id, Number: number}, nil)
+	if reply.Failed {
+		err = entropy.Errorf(entropy.CodeTurnFailed, "the turn of job %s for message %d failed: %s", id, number, reply.Rejected)
+	} else if reply.Rejected != "" {
 		err = entropy.Errorf(entropy.CodeConflict, "job %s rejected message %d: %s", id, number, reply.Rejected)
 	}
 	return jobs.MailReply{Body: reply.Body}, err
 }
 
-// awaitReply returns the reply to a message, or the zero reply once wait has elapsed.
-func (s *Service) awaitReply(ctx context.Context, r turnbox.Receipt, wait time.Duration) (turnlog.Reply, error) {
-	limited, cancel := context.WithTimeout(ctx, min(wait, service.MaxWait))
-	defer cancel()
-	q := turnbox.Await{Number: r.Number, Created: r.Created, Wait: wait > 0}
-	v, err := ask[any](limited, s, r.Job, q)
-	if q.Wait = false; err != nil && limited.Err() != nil {
+// awaitReply returns the reply to a message, or the zero reply once waiting has ended. The asker may be nil.
+func (s *Service) awaitReply(ctx, waiting context.Context, r turnbox.Receipt, asker *turnbox.Asker) (turnlog.Reply, error) {
+	var v any
+	q, err := turnbox.Await{Number: r.Number, Created: r.Created, Wait: true, Asker: asker}, waiting.Err()
+	if err == nil {
+		v, err = ask[any](waiting, s, r.Job, q)
+	}
+	if q.Wait = false; err != nil && waiting.Err() != nil { // a commit that saw the caller waiting is ahead of this question
 		v, err = ask[any](ctx, s, r.Job, q)
 	}
 	reply, _ := v.(turnlog.Reply)

@@ -38,7 +38,7 @@ func (m Manager) Revive(ctx context.Context, old *entropy.Job, dryRun bool) (ent
 		}
 		if dryRun || time.Since(began) >= cancelWait || retry.Sleep(ctx, cancelPoll) != nil {
 			return "", entropy.Errorf(entropy.CodeConflict,
-				"actor %q is still being canceled: its process or a child has not stopped, or its last sends are not delivered", old.Spec.Named).
+				"actor %q is still being canceled: a child has not stopped, or its last sends are not delivered", old.Spec.Named).
 				WithHint("repeat this command later")
 		}
 	}
@@ -81,7 +81,7 @@ func (s *Service) remains(ctx context.Context, id entropy.JobID) (r turnbox.Rema
 		return r, finished(j)
 	case j.FilesDeletedAt != nil:
 		return r, entropy.Errorf(entropy.CodeNotFound, "actor %q cannot be brought back, because its state was deleted with its files", j.Spec.Named)
-	case !j.State.Terminal() || j.Actor.Unsettled(true):
+	case !j.State.Terminal() || j.Actor.Unsettled():
 		return r, errUnsettled
 	}
 	if r, err = s.cfg.Events.Remains(ctx, j); errors.Is(err, turnbox.ErrIncomplete) {

@@ -45,7 +45,10 @@ func (s *Service) runRound(id entropy.JobID, ended []entropy.JobID, allChildren 
 	if err != nil {
 		return false, err
 	}
-	r := &round{Service: s, from: j, commits: map[uint64]func() (jobs.JobEvent, error){}}
+	if allChildren && j.Spec.Named != nil { // after a start, the lender learns of it here
+		s.lender.ActorChanged(j)
+	}
+	r := &round{Service: s, from: s.cfg.Kinds.Current(j), commits: map[uint64]func() (jobs.JobEvent, error){}}
 	lanes := r.plan(ctx)
 	jobdir.Parallel(len(lanes), func(i int) { r.runLane(ctx, lanes[i]) })
 	if len(r.settled.Delivered) > 0 {

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/turnbox"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/outboxkey"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -21,12 +22,26 @@ func (s *Service) SendNamed(ctx context.Context, m jobs.NamedMessage) (_ jobs.Na
 	if m.Tenant, err = s.cfg.Kinds.Tenant(ctx, m.Tenant); err != nil {
 		return jobs.NamedReceipt{}, err
 	}
-	r, _, err := s.send(ctx, &m, func() (entropy.JobID, error) { return s.cfg.Kinds.Ensure(ctx, nil, m.Tenant, m.To, m.Define) })
-	if err != nil || m.Wait <= 0 {
-		return jobs.NamedReceipt{JobID: r.Job, Number: r.Number}, err
+	waiting, done := context.WithTimeout(ctx, min(m.Wait.D(), service.MaxWait))
+	defer done()
+	var asker *turnbox.Asker
+	if m.Wait > 0 {
+		asker = &turnbox.Asker{Waiting: waiting}
 	}
-	reply, err := s.awaitReply(ctx, r, m.Wait.D())
-	return jobs.NamedReceipt{JobID: r.Job, Number: r.Number, Reply: reply.Body, Rejected: reply.Rejected}, err
+	r, _, err := s.send(ctx, &m, asker, func() (entropy.JobID, error) { return s.cfg.Kinds.Ensure(ctx, nil, m.Tenant, m.To, m.Define) })
+	receipt := jobs.NamedReceipt{JobID: r.Job, Number: r.Number}
+	if err != nil || asker == nil {
+		return receipt, err
+	}
+	reply, err := s.awaitReply(ctx, waiting, r, asker)
+	switch receipt.Reply, receipt.Rejected = reply.Body, reply.Rejected; {
+	case reply.Failed:
+		return jobs.NamedReceipt{}, entropy.Errorf(entropy.CodeTurnFailed, "the turn of %s failed: %s", m.To, reply.Rejected).
+			WithHint("it had no effect, so you can send the message again, also with the same key")
+	case err == nil && reply.Number == 0:
+		receipt.Obstacle = Manager{s}.obstacle(ctx, r.Job)
+	}
+	return receipt, err
 }
 
 // Receipt returns the receipt of the message that the caller has stored with out.Key, or the zero receipt. If out.Wait
@@ -41,7 +56,12 @@ func (m Manager) Receipt(ctx context.Context, out jobs.NamedMessage) (jobs.Named
 	if err != nil || out.Wait <= 0 {
 		return jobs.NamedReceipt{JobID: r.Job, Number: r.Number}, err
 	}
-	reply, err := m.awaitReply(ctx, r, 0)
+	over, end := context.WithCancel(ctx)
+	end()
+	reply, err := m.awaitReply(ctx, over, r, nil)
+	if reply.Failed { // the key was freed just now
+		return jobs.NamedReceipt{}, err
+	}
 	return jobs.NamedReceipt{JobID: r.Job, Number: r.Number, Reply: reply.Body, Rejected: reply.Rejected}, err
 }
 
@@ -54,7 +74,7 @@ func (m Manager) Send(ctx context.Context, to entropy.JobID, out jobs.Outgoing) 
 	if out.Delay > 0 {
 		return jobs.Sent{}, entropy.Errorf(entropy.CodeInvalid, "job %s is a named actor, which takes no delayed messages; its turns can set timers", to)
 	}
-	r, created, err := m.send(ctx, &jobs.NamedMessage{Tenant: j.TenantName(), To: *j.Spec.Named, Body: out.Body, Key: out.Key}, func() (entropy.JobID, error) {
+	r, created, err := m.send(ctx, &jobs.NamedMessage{Tenant: j.TenantName(), To: *j.Spec.Named, Body: out.Body, Key: out.Key}, nil, func() (entropy.JobID, error) {
 		j, err := m.peek(ctx, to)
 		if err == nil && j.State.Terminal() {
 			err = entropy.Errorf(entropy.CodeConflict, "job %s has already finished (%s); the message was not stored", to, j.State)
@@ -67,8 +87,8 @@ func (m Manager) Send(ctx context.Context, to entropy.JobID, out jobs.Outgoing) 
 	return jobs.Sent{Number: r.Number, Created: created}, err
 }
 
-// send stores a caller's message in the job that find returns. It reports false for a repeat.
-func (s *Service) send(ctx context.Context, m *jobs.NamedMessage, find func() (entropy.JobID, error)) (turnbox.Receipt, bool, error) {
+// send stores a caller's message in the job that find returns. It reports false for a repeat. The asker may be nil.
+func (s *Service) send(ctx context.Context, m *jobs.NamedMessage, asker *turnbox.Asker, find func() (entropy.JobID, error)) (turnbox.Receipt, bool, error) {
 	body, err := jobs.CompactMail(m.Body)
 	if err == nil && len(m.Key) > jobs.MaxMailKey {
 		err = entropy.Errorf(entropy.CodeInvalid, "the key has %d bytes, at most %d are allowed", len(m.Key), jobs.MaxMailKey)
@@ -77,12 +97,15 @@ func (s *Service) send(ctx context.Context, m *jobs.NamedMessage, find func() (e
 		return turnbox.Receipt{}, false, err
 	}
 	who := core.PrincipalFrom(ctx)
-	put := &turnbox.Put{Bodies: []json.RawMessage{body}, Principal: who.String(), Asked: m.Wait > 0}
+	put := &turnbox.Put{Bodies: []json.RawMessage{body}, Principal: who.String(), Asker: asker}
 	if who.Role == core.RoleJob {
 		put.From = entropy.JobID(who.Name)
 	}
 	if m.Key != "" {
 		put.Key = callerKey(who, m, body)
+	}
+	if asker != nil {
+		asker.Key = put.Key
 	}
 	return s.put(ctx, put, find)
 }

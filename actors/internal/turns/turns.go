@@ -1,4 +1,4 @@
-// Package turns serves named actors: their messages, the commits of their turns, and the delivery of their outboxes.
+// Package turns serves named actors: their messages, their runners' loans and commits, and the delivery of their outboxes.
 //
 // A commit is one event of the actor's job. A courier then delivers each outbox entry under a key that the journal stores
 // in the recipient's transaction, and removes the entry afterward. A crash between the two repeats the delivery, which
@@ -8,6 +8,9 @@ package turns
 import (
 	"context"
 	"log/slog"
+	"maps"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -16,13 +19,14 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/disk"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/kinds"
+	"github.com/entropy-fabric/entropy/actors/internal/lender"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
-	"github.com/entropy-fabric/entropy/actors/internal/shortage"
 	"github.com/entropy-fabric/entropy/actors/internal/turnbox"
+	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/actorid"
-	"github.com/entropy-fabric/entropy/internal/pages"
+	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 )
 
 // Config configures a [Service].
@@ -33,12 +37,15 @@ type Config struct {
 	Bell       *bell.Bell
 	Disk       disk.Manager
 	Events     turnbox.Events
-	// EachWake lists, among others, the named actors that have effects to deliver or children to watch.
+	// EachWake lists, among others, the named actors that have messages, effects to deliver or children to watch.
 	EachWake func(ctx context.Context, f func(id entropy.JobID, at time.Time) error) error
 	Room     func(ctx context.Context, n int) error // fails if n bytes would take the space of the jobs' own records
 	Start    func(ctx context.Context, parent *entropy.Job, child entropy.Submission) error
 	Worker   func(entropy.WorkerID) (entropy.WorkerInfo, bool)
-	Shortage func(context.Context, shortage.Query) (shortage.Report, error)
+	Rivals   func(context.Context) (map[entropy.JobID]lender.Rival, error)
+	Explain  func(context.Context, entropy.JobID) (entropy.Explanation, error)
+	Log      func(context.Context, entropy.LogQuery) (entropy.LogChunk, error)
+	Clock    func() time.Duration // see lender.Config
 	Now      func() time.Time
 	Logger   *slog.Logger
 }
@@ -46,67 +53,85 @@ type Config struct {
 // Service implements the methods of actors.System for turns, which it exports by embedding. It is safe for concurrent use.
 type Service struct {
 	cfg        Config
-	slots      slots
+	lender     *lender.Lender
+	singles    singles
 	stalls     stalls
 	rejections rejections
-	starts     starts
 	courier    es.Ref
+	keeper     atomic.Pointer[es.Ref] // nil until it is spawned
 }
 
 // Manager extends [Service] with methods for use inside the control plane.
 type Manager struct{ *Service }
 
 // New returns a manager. Call Load and Spawn before it sees a commit.
-func New(cfg Config) Manager { return Manager{&Service{cfg: cfg}} }
-
-// Load finds the named actors that hold a slot or wait for one.
-func (m Manager) Load(ctx context.Context) error {
-	all, err := m.cfg.Kinds.Kinds(core.WithPrincipal(ctx, core.Principal{}), "")
-	for i := range all {
-		awake := entropy.JobFilter{Tenant: all[i].Tenant, Labels: map[string]string{jobs.LabelKind: all[i].Name},
-			States: []entropy.State{entropy.Pending, entropy.Assigned, entropy.Running}}
-		for j, err := range pages.Jobs(ctx, m.cfg.Jobs.Journal.Jobs, awake) {
-			if err == nil && j.State != entropy.Pending { // a listing omits some attempts
-				j, err = m.cfg.Jobs.Journal.Job(ctx, j.ID)
+func New(cfg Config) Manager {
+	s := &Service{cfg: cfg}
+	s.lender = lender.New(lender.Config{Clock: cfg.Clock, Now: cfg.Now,
+		Draining: func(id entropy.WorkerID) bool { w, _ := cfg.Worker(id); return w.Draining },
+		Replan: func() {
+			if keeper := s.keeper.Load(); keeper != nil {
+				keeper.Tell(replan{})
 			}
-			if err != nil {
-				return err
-			}
-			if j.Spec.Named != nil {
-				m.slots.changed(j, m.cfg.Now())
-			}
-		}
-	}
-	return err
+		}})
+	return Manager{s}
 }
 
-// Spawn starts the courier.
-func (m Manager) Spawn(host *es.System) (err error) {
+// Load finds the runners. The courier finds the actors that have messages.
+func (m Manager) Load(ctx context.Context) error {
+	return m.cfg.Kinds.EachRunner(ctx, func(j *entropy.Job, current bool) {
+		if m.lender.RunnerChanged(j); !current {
+			m.lender.Replace(func(r *entropy.Job) bool { return r.ID == j.ID })
+		}
+	})
+}
+
+// Spawn starts the keeper and the courier.
+func (m Manager) Spawn(host *es.System) error {
+	ref, err := host.Spawn("keeper", func() es.Actor { return &keeper{s: m.Service} })
+	if err != nil {
+		return err
+	}
+	m.keeper.Store(&ref)
 	m.courier, err = host.Spawn("courier", func() es.Actor { return &courier{s: m.Service} })
 	return err
 }
 
-// Stop stops the courier.
-func (m Manager) Stop(host *es.System) { host.Stop(m.courier) }
+// Stop stops them.
+func (m Manager) Stop(host *es.System) {
+	host.Stop(m.courier)
+	host.Stop(*m.keeper.Load())
+}
 
 // JobChanged notes a committed change of any job. It does not block.
 func (m Manager) JobChanged(before, j *entropy.Job) {
-	if j.Spec.Named == nil {
-		if j.Lineage != nil && j.State.Terminal() && actorid.Reserved(j.Parent()) {
-			m.courier.Tell(visit{actor: j.Parent(), ended: j.ID})
+	switch {
+	case j.Spec.Named != nil:
+		m.lender.ActorChanged(j)
+		if before != nil && outboxMoved(before, j) || j.State.Terminal() && j.Actor.Unsettled() {
+			m.courier.Tell(visit{actor: j.ID})
 		}
-		return
+	case j.RunnerOf() != "":
+		if m.lender.RunnerChanged(j); j.State.Terminal() {
+			m.singles.forgetRunner(j.ID)
+		}
+	case j.Lineage != nil && j.State.Terminal() && actorid.Reserved(j.Parent()):
+		m.courier.Tell(visit{actor: j.Parent(), ended: j.ID})
 	}
-	if m.slots.changed(j, m.cfg.Now()) {
-		m.cfg.Bell.Ring(crowdedKey)
-	}
-	m.cfg.Bell.Ring(changedKey(j.ID))
-	if superseded(j) && (before == nil || !superseded(before)) {
-		m.courier.Tell(checkSuperseded(j.ID))
-	}
-	if before != nil && outboxMoved(before, j) || j.State.Terminal() && j.Actor.Unsettled(true) {
-		m.courier.Tell(visit{actor: j.ID})
-	}
+}
+
+// KindChanged replaces the runners of a kind that was defined or deleted. It does not block.
+func (m Manager) KindChanged(k *jobs.ActorKind) {
+	key := lender.Kind{Tenant: k.Tenant, Name: k.Name}
+	m.singles.forgetKind(key)
+	m.lender.Replace(func(r *entropy.Job) bool { return lender.KindOf(r) == key })
+}
+
+// SecretChanged replaces the runners that use a secret. It does not block.
+func (m Manager) SecretChanged(s *auth.Secret) {
+	m.lender.Replace(func(r *entropy.Job) bool {
+		return r.TenantName() == s.Tenant && slices.Contains(slices.Collect(maps.Values(r.Spec.Secrets)), s.Name)
+	})
 }
 
 // outboxMoved reports whether a change has altered the outbox, and left entries in it.
@@ -114,11 +139,6 @@ func outboxMoved(before, j *entropy.Job) bool {
 	was, is := before.ActorRecord().TurnRecord().Outbox, j.ActorRecord().TurnRecord().Outbox
 	return len(is) > 0 && (len(is) != len(was) || is[len(is)-1].ID.Version > before.Version)
 }
-
-// crowdedKey is the bell key that rings when a named actor begins to wait for a slot.
-const crowdedKey = "turns"
-
-func changedKey(id entropy.JobID) string { return "turns:" + string(id) }
 
 // ask sends a request of package turnbox to a job's actor.
 func ask[T any](ctx context.Context, s *Service, id entropy.JobID, request any) (T, error) {
@@ -132,15 +152,13 @@ func (s *Service) peek(ctx context.Context, id entropy.JobID) (*entropy.Job, err
 	return ask[*entropy.Job](ctx, s, id, turnbox.Peek{})
 }
 
-// OnlyTurns is the error for a call that a named actor must not make, because it would take effect outside of a commit.
-func OnlyTurns(id entropy.JobID) error {
-	return entropy.Errorf(entropy.CodeInvalid, "job %s is a named actor: it receives, replies, saves, sends and starts jobs only through its turns", id)
-}
+// ErrOnlyTurns is the error for a call that a runner must not make, because it would take effect outside of a commit.
+var ErrOnlyTurns error = entropy.Errorf(entropy.CodeInvalid, "a named actor receives, replies, saves, sends and starts jobs only through its turns")
 
-// CheckCaller returns [OnlyTurns] if the caller is a named actor.
+// CheckCaller returns [ErrOnlyTurns] if the caller is a runner.
 func CheckCaller(ctx context.Context) error {
-	if who := core.PrincipalFrom(ctx); who.Role == core.RoleJob && actorid.Reserved(entropy.JobID(who.Name)) {
-		return OnlyTurns(entropy.JobID(who.Name))
+	if who := core.PrincipalFrom(ctx); who.Role == core.RoleJob && runnerid.Is(who.Name) {
+		return ErrOnlyTurns
 	}
 	return nil
 }

@@ -44,8 +44,7 @@ func (a ActorRecord) TurnEvents() (versions []uint64, from uint64) {
 	return append(versions, r.Rejected...), r.Inbox
 }
 
-// Unsettled reports whether the control plane has work left for a named actor: effects to deliver, children to watch or,
-// if the job has ended, waiting messages to return.
-func (a *ActorRecord) Unsettled(ended bool) bool {
-	return a != nil && a.Turns != nil && (len(a.Turns.Outbox)+len(a.Turns.Children) > 0 || ended && a.Turns.Inbox != 0)
+// Unsettled reports whether a named actor has effects to deliver, children to watch or waiting messages.
+func (a *ActorRecord) Unsettled() bool {
+	return a != nil && a.Turns != nil && (len(a.Turns.Outbox)+len(a.Turns.Children) > 0 || a.Turns.Inbox != 0)
 }

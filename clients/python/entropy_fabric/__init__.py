@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from .array import JobArray, as_completed
     from .client import Client
     from .errors import (ActionFailed, Conflict, EntropyError, InvalidRequest, JobCanceled, JobFailed, NotAllowed, NotFound,
-                         OutcomeUnknown, OutputCut, Rejected, Unavailable, VersionMismatch)
+                         OutcomeUnknown, OutputCut, Rejected, TurnFailed, Unavailable, VersionMismatch)
     from .executor import Executor, Failure, Stopped, Task
     from .files import File
     from .job import Expected, Explanation, Job, Progress
@@ -29,7 +29,8 @@ __version__ = "0.7.0"
 
 __all__ = ["Action", "ActionFailed", "Client", "Conflict", "EntropyError", "Executor", "Explanation", "Failure", "File", "InvalidRequest", "Job",
            "JobArray", "JobCanceled", "JobFailed", "NotAllowed", "NotFound", "OutcomeUnknown", "Progress", "Stopped", "Task", "Unavailable", "as_completed",
-           "Actor", "Expected", "JobPool", "Message", "OutputCut", "VersionMismatch", "current", "snooze", "NamedActor", "Rejected", "Turn"]
+           "Actor", "Expected", "JobPool", "Message", "OutputCut", "VersionMismatch", "current", "snooze", "NamedActor", "Rejected", "Turn",
+           "TurnFailed"]
 
 # Modules are imported on first use, because a kind without reuse starts Python at each wake. The other names are in errors.py.
 _MODULES = {"Action": "action", "Actor": "actor", "Message": "actor", "current": "actor", "snooze": "actor", "JobArray": "array",

@@ -67,6 +67,10 @@ class JobCanceled(JobFailed):
     """The job was canceled."""
 
 
+class TurnFailed(EntropyError):
+    """The turn of an ask raised an exception or timed out. It had no effect, and the same key runs it again."""
+
+
 class OutputCut(EntropyError):
     """Part of a job's output is missing: it exceeded the limit, or was lost or pruned."""
 
@@ -89,7 +93,7 @@ _classes: Dict[str, Type[EntropyError]] = {
     "not_found": NotFound,
     "conflict": Conflict, "superseded": Conflict, "stale_session": Conflict,
     "unavailable": Unavailable, "overloaded": Unavailable, "disk_full": Unavailable,
-    "unknown": OutcomeUnknown,
+    "unknown": OutcomeUnknown, "turn_failed": TurnFailed,
 }
 
 

@@ -11,14 +11,14 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from .content import upload
-from .errors import EntropyError, InvalidRequest, NotFound, OutcomeUnknown, Rejected, Unavailable
+from .errors import InvalidRequest, NotFound, OutcomeUnknown, Rejected, Unavailable
 from .ids import new_id
 from .job import Job
-from .logs import WAIT, read
+from .logs import WAIT
 from .spec import Word, _words, submission
 from .transport import Transport, route
 from .turn import address, snapshot
-from .turn_loop import TurnLoop
+from .turn_loop import FRESH, TurnLoop
 from .values import Duration, seconds
 
 if TYPE_CHECKING:
@@ -45,36 +45,36 @@ class NamedActor:
         return int(self._post(self._message(body, key), 0, None)["number"])
 
     def ask(self, body: Any, timeout: Duration = 60, *, key: str | None = None) -> Any:
-        """Sends a message, and returns the reply of its turn. Raises Rejected, or TimeoutError, after
-        which the message stays in the mailbox. Asking again with the same ``key`` returns the first reply.
-        If the actor fails meanwhile, this logs its error and keeps waiting, since a retry or new code may succeed."""
+        """Sends a message, and returns the reply of its turn. Raises Rejected if the actor rejects it, and
+        TurnFailed if the turn raises anything else. After TimeoutError, the message stays in the mailbox. Asking
+        again with the same ``key`` returns the first reply or rejection, but runs a failed turn again."""
         message, limit = self._message(body, key), max(seconds(timeout), 0)
-        end, wait, failure = time.monotonic() + limit, FIRST_WAIT, ""
+        end, wait, logged = time.monotonic() + limit, FIRST_WAIT, False
         receipt = self._post(message, min(limit, wait), limit)
         with suppress(Unavailable):  # raised only when the time is up
             while "reply" not in receipt and "rejected" not in receipt and time.monotonic() < end:
-                if not failure and (failure := self._describe_failure()):
-                    log.warning("still waiting for %s to reply to message %s%s", self._label, receipt["number"], failure)
+                if not logged and (logged := "obstacle" in receipt):
+                    log.warning("still waiting for %s to reply to message %s: %s", self._label, receipt["number"], receipt["obstacle"])
                 left, wait = max(end - time.monotonic(), 0), min(2 * wait, WAIT)
                 receipt = self._post(message, min(left, wait), left)
         if "rejected" in receipt:
             raise Rejected(f"{self._label} rejected the message: {receipt['rejected']}")
         if "reply" not in receipt:
             late = f"{self._label} has not replied to message {receipt['number']}, which stays in its mailbox"
-            raise TimeoutError(late + self._describe_failure())
+            raise TimeoutError(f"{late}: {receipt['obstacle']}" if "obstacle" in receipt else late)
         return receipt["reply"]
 
     def state(self) -> Any:
-        """Returns the state after the last committed turn, or None before the first. It neither wakes the actor nor
-        waits for its messages. Raises NotFound if the actor has never had a message, has finished or was canceled."""
-        info = self._find(None)
-        if info.get("finished_at") or info.get("cancel_requested"):
+        """Returns the state after the last committed turn, or None before the first. It does not
+        wait for the actor's messages. Raises NotFound if the actor has never had a message, has finished or was canceled."""
+        info = self._find()
+        if info.get("finished_at"):
             raise NotFound(f"{self._label} has finished or was canceled, so it has no state", "", "not_found")
         return self._client.call("GET", route("/v1/jobs/{}/state", info["id"])).get("value")
 
     def job(self) -> Job:
         """Returns the actor's newest job, for its logs or to cancel it. Raises NotFound before its first message."""
-        info = self._find(None)
+        info = self._find()
         return Job(self._client, info).hear(info)
 
     def _message(self, body: Any, key: str | None) -> dict[str, Any]:
@@ -88,39 +88,21 @@ class NamedActor:
         except OutcomeUnknown as e:
             raise OutcomeUnknown(e.message, f"send it again with key={message['key']!r}", e.code) from None
 
-    def _find(self, patience: float | None) -> Any:
-        return self._client.call("GET", "/v1/actors", query={**self._to, "tenant": self._tenant}, patience=patience)
-
-    def _describe_failure(self) -> str:
-        """Returns a remark on the actor's last error, or "" unless it is known to be failing."""
-        with suppress(EntropyError):
-            info = self._find(0)
-            record = info.get("actor") or {}
-            if record.get("held_since") or record.get("last_error") or info.get("failures"):
-                status = "is held" if record.get("held_since") else "has failed, and will be retried"
-                error = record.get("last_error") or f"{info.get('message')}{self._quote_stderr(info)}"
-                return f" (the actor {status}: {error}); see: entropy logs --stderr {info.get('number') or info['id']}"
-        return ""
-
-    def _quote_stderr(self, info: Any) -> str:
-        """Returns the last line of the newest failed attempt, which explains a failure outside a turn, as in an import."""
-        failed = [attempt["number"] for attempt in info.get("attempts") or () if attempt.get("end") == "failed"]
-        with suppress(EntropyError, IndexError):
-            return ", after writing " + repr(read(self._client.transport, info["id"], "stderr", failed[-1], 1024).strip().splitlines()[-1])
-        return ""
+    def _find(self) -> Any:
+        return self._client.call("GET", "/v1/actors", query={**self._to, "tenant": self._tenant})
 
     def __repr__(self) -> str:
         return f"<NamedActor {self._label}>"
 
 
-def define(transport: Transport, kind: str, command: Iterable[Word] | None, job: Mapping[str, Any], reuse: bool) -> None:
+def define(transport: Transport, kind: str, command: Iterable[Word] | None, job: Mapping[str, Any], fresh: bool) -> None:
     """Uploads a kind's files and this library, and stores its spec."""
     from .bundle import add_library  # slow to import
 
     spec = _upload_spec(transport, command, job)
     upload(transport, add_library(spec))
-    if reuse:
-        spec["pool"] = {"id": new_id()}  # always new, because code on the workers may have changed although the spec has not
+    if fresh:
+        spec.setdefault("env", {})[FRESH] = "1"
     transport.call("PUT", route("/v1/kinds/{}", kind), spec)
 
 

@@ -73,18 +73,9 @@ class Transport:
         self._epoch = 0  # the highest that was seen
         self._met = False  # whether the control plane has ever answered
         self.compresses = False  # whether the last response showed that compression pays
-        self.configure(settings)
-
-    def configure(self, settings: Settings) -> None:
-        """Uses these addresses and credentials from now on."""
         self.servers, self.server, self._settings = settings.server, settings.server.split(",")[0], settings
         self._known = Servers(settings, save=not self.actor)
         self._located = False  # whether a server was chosen, and no call has failed since
-        self.close()
-
-    def use_secret(self, secret: str) -> None:
-        """Replaces the credential with another for the same cluster, and keeps the connections."""
-        self._settings = self._settings._replace(ticket=self._settings.ticket._replace(secret=secret))
 
     def environment(self) -> Dict[str, str]:
         """Returns the variables that give the command line this address and these credentials."""

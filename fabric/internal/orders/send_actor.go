@@ -59,6 +59,9 @@ func (d *Dispatcher) sendActor(ctx context.Context, t *executor.Task) (any, erro
 	}
 	m := jobs.NamedMessage{Tenant: args.TenantName(), To: jobs.ActorName(args.To), Body: args.Body, Key: d.messageKey(a), Wait: args.Wait}
 	receipt, err := d.deliver(ctx, m)
+	if entropy.ErrorCode(err) == entropy.CodeTurnFailed { // viewers can read this error, and the turn's may quote the message
+		return nil, fmt.Errorf("the turn of %s failed, and had no effect; see its error with entropy job", args.Actor())
+	}
 	if receipt.Number == 0 && ctx.Err() != nil {
 		return nil, fmt.Errorf("the message to %s may be stored: %w; %s", args.Actor(), err, sendactor.KeepKey)
 	}

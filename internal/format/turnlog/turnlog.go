@@ -18,14 +18,13 @@ type Record struct {
 	Rejected   []uint64 `json:"rejected,omitempty"` // versions of the events that hold the latest rejected messages
 
 	Progressed bool            `json:"progressed,omitempty"` // the latest attempt has committed a turn
-	Singly     uint64          `json:"singly,omitempty"`     // messages up to this number get a batch each, because an attempt crashed
+	Singly     uint64          `json:"singly,omitempty"`     // messages up to this number get a loan each, because of a crash
 	Result     json.RawMessage `json:"result,omitempty"`     // set if the latest turn finished the actor
 }
 
 // Attrs is the payload of a named actor's events.
 type Attrs struct {
 	Origin    *Origin    `json:"origin,omitempty"`    // message_received, unless the message came from outside
-	Asked     bool       `json:"asked,omitempty"`     // message_received, if its caller waits for the reply
 	Commit    *Commit    `json:"commit,omitempty"`    // turns_committed
 	Delivered []EffectID `json:"delivered,omitempty"` // effects_delivered
 }
@@ -47,7 +46,7 @@ type Commit struct {
 	Timers  []Timer         `json:"timers,omitempty"` // at most one for each name
 	Effects []Effect        `json:"effects,omitempty"`
 	Result  json.RawMessage `json:"result,omitempty"` // see Record
-	Error   string          `json:"error,omitempty"`  // why the next turn failed
+	Error   string          `json:"error,omitempty"`  // why the next turn failed, in a commit of an attempt
 	Kept    []Message       `json:"kept,omitempty"`   // only after a cancel: the messages for a job that brings the actor back
 }
 
@@ -69,6 +68,7 @@ type Reply struct {
 	Number   uint64          `json:"number"`
 	Body     json.RawMessage `json:"body,omitempty"` // nil means null
 	Rejected string          `json:"rejected,omitempty"`
+	Failed   bool            `json:"failed,omitempty"`  // Rejected is the error of the turn, and the message's key is free again
 	Version  uint64          `json:"version,omitempty"` // of the event that holds a rejected message
 }
 

@@ -151,7 +151,7 @@ func (r Reader) EachLeased(_ context.Context, f func(*entropy.Job) error) error 
 
 // EachWake calls f for every job whose WakeAt is set.
 func (r Reader) EachWake(_ context.Context, f func(entropy.JobID, time.Time) error) error {
-	listed := func(j *entropy.Job) bool { return !j.WakeAt().IsZero() || j.Actor.Unsettled(j.State.Terminal()) }
+	listed := func(j *entropy.Job) bool { return !j.WakeAt().IsZero() || j.Actor.Unsettled() }
 	return r.eachIf(listed, func(j *entropy.Job) error { return f(j.ID, j.WakeAt()) })
 }
 

@@ -96,7 +96,7 @@ func (s *Store) Check(ch *core.Change) error {
 	if have != ch.Expected && len(ch.Events) > 0 {
 		return entropy.Errorf(entropy.CodeConflict, "%s is at version %d, not %d", ch.Entity, have, ch.Expected)
 	}
-	if op := ch.Operation; op != nil {
+	if op := ch.Operation; op != nil && !op.Undone {
 		if _, known := s.ops[operationKey{op.Principal, op.ID}]; known {
 			return entropy.Errorf(entropy.CodeConflict, "operation %s of %s was carried out before", op.ID, op.Principal)
 		}
@@ -112,7 +112,9 @@ func (s *Store) Commit(changes ...core.Change) ([]entropy.Event, error) {
 	first := len(s.log)
 	for i := range changes {
 		ch := &changes[i]
-		if op := ch.Operation; op != nil {
+		if op := ch.Operation; op != nil && op.Undone {
+			delete(s.ops, operationKey{op.Principal, op.ID})
+		} else if op != nil {
 			s.ops[operationKey{op.Principal, op.ID}] = *op
 		}
 		if len(ch.Events) == 0 {

@@ -40,6 +40,7 @@ var exitCodes = map[entropy.Code]int{
 	entropy.CodeUnknown:      ExitUnreachable,
 	entropy.CodeDiskFull:     ExitUnreachable,
 	entropy.CodeInternal:     ExitError,
+	entropy.CodeTurnFailed:   ExitError,
 }
 
 // FailsWith is a cobra annotation key for commands, such as "entropy run", that exit with their job's exit code. The
