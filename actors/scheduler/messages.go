@@ -96,14 +96,9 @@ func Concerns(before, after *entropy.Job) bool {
 	case after.Spec.Nodes != nil && after.Lease != nil && savedSince(before, after): // a new checkpoint allows a restart on more hosts
 		return true
 	case before != nil && before.Lease != nil:
-		return after.Lease == nil || after.Lease.AssignmentID != before.Lease.AssignmentID || committedTurns(before, after)
+		return after.Lease == nil || after.Lease.AssignmentID != before.Lease.AssignmentID
 	}
 	return after.Lease != nil && after.State == entropy.Running // a worker that reconnected got its lease back
-}
-
-// committedTurns reports whether a named actor has handled messages, so that its wake is not stalled.
-func committedTurns(before, after *entropy.Job) bool {
-	return after.Spec.Named != nil && after.Mail().Done != before.Mail().Done
 }
 
 // savedSince reports whether a job has a checkpoint that it did not have before.

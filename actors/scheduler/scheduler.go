@@ -10,7 +10,6 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/internal/dirwait"
-	"github.com/entropy-fabric/entropy/actors/internal/shortage"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
@@ -99,10 +98,8 @@ func (a *Actor) Receive(c *es.Context) {
 		c.Reply(&Explained{hurdles, never}, a.broken)
 	case Blockers:
 		c.Reply(a.plan.Blockers(m.ID, m.Hurdle), a.broken)
-	case shortage.Query:
-		c.Reply(a.plan.Shortage(m.ID, m.Long, a.cfg.Now()), a.broken)
 	case Rivals:
-		c.Reply(nil, a.broken)
+		c.Reply(a.plan.Rivals(a.cfg.Now()), a.broken)
 	case Waits:
 		c.Reply(a.plan.Waits(a.cfg.Now()), a.broken)
 	case Uses:

@@ -22,9 +22,6 @@ type reference struct {
 	known   map[entropy.JobID]uint64 // newest version of each job
 	queue   []*entropy.Job           // in order
 	taken   []taken
-
-	now      time.Time                                     // of the latest Pick
-	progress map[entropy.AssignmentID]*actorslots.Progress // of the named actors that have a lease
 }
 
 // taken is the capacity that a job holds on a worker. Its assignment is "" if the planner has chosen the job but the
@@ -69,8 +66,7 @@ func (r *reference) Order() (own, strict bool) { return r.own, r.strict }
 
 // newOrdered returns a reference planner with the given queue order.
 func newOrdered(before func(p *entropy.Policy, a, b *entropy.Job) int) *reference {
-	return &reference{policy: &entropy.Policy{}, before: before, known: make(map[entropy.JobID]uint64),
-		progress: make(map[entropy.AssignmentID]*actorslots.Progress)}
+	return &reference{policy: &entropy.Policy{}, before: before, known: make(map[entropy.JobID]uint64)}
 }
 
 // key is the place of a job in the queue; the smallest goes first.
@@ -104,7 +100,7 @@ func (r *reference) SetWorker(w *jobs.Worker) {
 }
 
 // Sync implements [Planner].
-func (r *reference) Sync(j *entropy.Job, now time.Time) {
+func (r *reference) Sync(j *entropy.Job, _ time.Time) {
 	if j.Version < r.known[j.ID] {
 		return
 	}
@@ -114,19 +110,7 @@ func (r *reference) Sync(j *entropy.Job, now time.Time) {
 	if i >= 0 && r.taken[i].assignment == "" && j.State == entropy.Pending {
 		return // chosen a moment ago
 	}
-	progress := new(actorslots.Progress)
-	if i >= 0 {
-		old := r.taken[i].assignment
-		if j.Lease != nil && j.Lease.AssignmentID == old {
-			progress = cmp.Or(r.progress[old], progress)
-		}
-		delete(r.progress, old)
-		r.taken = slices.DeleteFunc(r.taken, func(t taken) bool { return t.job.ID == j.ID })
-	}
-	if j.Lease != nil && j.Spec.Named != nil {
-		progress.Note(j, now)
-		r.progress[j.Lease.AssignmentID] = progress
-	}
+	r.taken = slices.DeleteFunc(r.taken, func(t taken) bool { return t.job.ID == j.ID })
 	r.queue = slices.DeleteFunc(r.queue, is)
 	switch {
 	case j.Lease != nil && j.Spec.Nodes != nil:
@@ -148,8 +132,7 @@ func (r *reference) Undo(id entropy.JobID, _ time.Time) {
 }
 
 // Pick implements [Planner].
-func (r *reference) Pick(id entropy.WorkerID, n int, now time.Time) []planner.Choice {
-	r.now = now
+func (r *reference) Pick(id entropy.WorkerID, n int, _ time.Time) []planner.Choice {
 	i := slices.IndexFunc(r.workers, func(w *jobs.Worker) bool { return w.ID == id })
 	if i < 0 || !r.workers[i].Schedulable() || len(r.queue) == 0 {
 		return nil
@@ -203,44 +186,34 @@ type room struct {
 	free  entropy.Resources
 	gpus  []entropy.Amount // free, by index
 
-	actorSlots int         // free; named actors fill these first
-	outside    wakesByKind // the wakes that hold no ordinary slot
+	actorSlots int               // free; runners fill these first
+	seated     map[[2]string]int // the actor slots in use, by tenant and kind
 }
 
-// wakesByKind counts wakes by tenant and kind.
-type wakesByKind map[[2]string]int
-
-func actorKindOf(j *entropy.Job) [2]string { return [2]string{j.TenantName(), j.Spec.Named.Kind} }
+func actorKindOf(j *entropy.Job) [2]string { return [2]string{j.TenantName(), j.RunnerOf()} }
 
 func (r *reference) room(w *jobs.Worker) *room {
 	m := &room{r: r, w: w, slots: w.Capacity(), free: maps.Clone(w.Resources), gpus: make([]entropy.Amount, int(w.Resources[jobs.ResourceGPU]/entropy.Unit))}
-	m.actorSlots, m.outside = actorslots.Usable(w), wakesByKind{}
+	m.actorSlots, m.seated = actorslots.Usable(w), map[[2]string]int{}
 	for i := range m.gpus {
 		m.gpus[i] = entropy.Unit
 	}
 	for i := range r.taken {
 		if t := &r.taken[i]; t.worker == w.ID {
-			if p := r.progress[t.assignment]; p != nil && p.Stalled(r.now) && m.belowLimit(t.job) {
-				m.actorSlots++ // it counts only against its kind
-			}
 			m.spend(t.job, t.resources, t.gpus)
 		}
 	}
 	return m
 }
 
-func (m *room) belowLimit(j *entropy.Job) bool {
-	return m.outside[actorKindOf(j)] < actorslots.Usable(m.w)
-}
-
 func (m *room) hasActorSlot(j *entropy.Job) bool {
-	return j.Spec.Named != nil && m.actorSlots > 0 && m.belowLimit(j)
+	return j.RunnerOf() != "" && m.actorSlots > 0 && m.seated[actorKindOf(j)] < actorslots.PerKind(actorslots.Usable(m.w))
 }
 
 func (m *room) spend(j *entropy.Job, res entropy.Resources, gpus []jobs.GPUShare) {
 	if m.hasActorSlot(j) {
 		m.actorSlots--
-		m.outside[actorKindOf(j)]++
+		m.seated[actorKindOf(j)]++
 	} else {
 		m.slots--
 	}

@@ -81,34 +81,34 @@ func (k *Checker) Planned() (runs []*Run) {
 // runsFit checks that the jobs actually running on a worker fit its slots and resources. It is used for workers that
 // queue jobs locally (grants), because those hold more leases than they can run at once.
 func (k *Checker) runsFit(w *jobs.Worker) {
-	slots, named, used := 0, wakes{}, entropy.Resources{}
+	slots, kinds, used := 0, runners{}, entropy.Resources{}
 	for _, r := range k.Planned() {
 		if r.Worker == w.ID {
 			slots++
-			named.add(k.Job(r.Assignment.JobID))
+			kinds.add(k.Job(r.Assignment.JobID))
 			for name, n := range r.Assignment.Resources {
 				used[name] += n
 			}
 		}
 	}
-	if slots -= named.outside(actorslots.Of(w)); slots > w.Slots || !w.Resources.Fits(used) {
+	if slots -= kinds.seated(actorslots.Of(w)); slots > w.Slots || !w.Resources.Fits(used) {
 		k.fail(capacity, "%s has %d slots and %s, and runs %d jobs with %s", w.ID, w.Slots, w.Resources, slots, used)
 	}
 }
 
-// wakes counts the named actors on a worker by tenant and kind.
-type wakes map[[2]string]int
+// runners counts the runners on a worker by tenant and kind.
+type runners map[[2]string]int
 
-func (c wakes) add(j *Job) {
-	if j.Spec.Named != nil {
-		c[[2]string{j.Fold.TenantName(), j.Spec.Named.Kind}]++
+func (c runners) add(j *Job) {
+	if kind := j.Fold.RunnerOf(); kind != "" {
+		c[[2]string{j.Fold.TenantName(), kind}]++
 	}
 }
 
-// outside returns how many of them may be outside the ordinary slots. Any wake may have stalled, so the limit is for each kind.
-func (c wakes) outside(actorSlots int) (n int) {
+// seated returns how many of them fit into the given number of actor slots.
+func (c runners) seated(actorSlots int) (n int) {
 	for _, count := range c {
-		n += min(count, actorSlots)
+		n += min(count, actorslots.PerKind(actorSlots))
 	}
-	return n
+	return min(n, actorSlots)
 }

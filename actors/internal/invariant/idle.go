@@ -15,8 +15,8 @@ import (
 func (k *Checker) Busy(now time.Time, limit time.Duration, ready func(entropy.WorkerID) bool) {
 	for id, w := range k.workers {
 		waiting := -1
-		if ordinary, forActors := k.freeSlots(w.Fold); ready(id) && (ordinary > 0 || forActors > 0) {
-			waiting = slices.IndexFunc(k.order, func(j *Job) bool { return (ordinary > 0 || j.Spec.Named != nil) && needsOnlyASlot(j.Fold, w.Fold) })
+		if ready(id) {
+			waiting = k.firstWithSlot(w.Fold)
 		}
 		switch {
 		case waiting < 0:
@@ -29,22 +29,26 @@ func (k *Checker) Busy(now time.Time, limit time.Duration, ready func(entropy.Wo
 	}
 }
 
-// freeSlots returns how many of a worker's ordinary slots and actor slots could take a job.
-func (k *Checker) freeSlots(w *jobs.Worker) (ordinary, forActors int) {
+// firstWithSlot returns the index in k.order of the first pending job for which a worker has a free slot, or −1.
+func (k *Checker) firstWithSlot(w *jobs.Worker) int {
 	if w.Draining || w.Quarantined || w.Unfit != "" || w.TooOld() {
-		return 0, 0
+		return -1
 	}
-	ordinary, forActors = w.Capacity(), actorslots.Usable(w)
+	free, kinds, forActors := w.Capacity(), runners{}, actorslots.Usable(w)
 	for _, r := range k.runs {
-		switch {
-		case r.Worker != w.ID || r.Over():
-		case forActors > 0 && k.Job(r.Assignment.JobID).Spec.Named != nil:
-			forActors--
-		default:
-			ordinary--
+		if r.Worker == w.ID && !r.Over() {
+			free--
+			kinds.add(k.Job(r.Assignment.JobID))
 		}
 	}
-	return ordinary, forActors
+	seated := kinds.seated(forActors)
+	if free += seated; free <= 0 && seated == forActors {
+		return -1
+	}
+	return slices.IndexFunc(k.order, func(j *Job) bool {
+		kind := j.Fold.RunnerOf()
+		return (free > 0 || kind != "" && kinds[[2]string{j.Fold.TenantName(), kind}] < actorslots.PerKind(forActors)) && needsOnlyASlot(j.Fold, w)
+	})
 }
 
 // needsOnlyASlot reports whether a job is pending, and has no reason to wait if w has a free slot. It does not know the

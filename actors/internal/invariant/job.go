@@ -164,7 +164,7 @@ func (k *Checker) eligible(j *Job, w entropy.WorkerID) {
 // the scheduler did not place them, and the worker never released their resources.
 func (k *Checker) fitsAmong(of *Assignment, counts func(*Job) bool) {
 	w := k.Worker(of.Worker).Fold
-	slots, named, used := 0, wakes{}, make(entropy.Resources)
+	slots, kinds, used := 0, runners{}, make(entropy.Resources)
 	gpus := make(map[int]entropy.Amount)
 	add := func(m *Assignment) {
 		if m.Worker != of.Worker || m.Ended || m.Vacated || m.Granted { // a grant may still be queued on the worker; see runsFit
@@ -185,13 +185,13 @@ func (k *Checker) fitsAmong(of *Assignment, counts func(*Job) bool) {
 			continue
 		}
 		if add(j.Live); j.Live.Worker == of.Worker && !j.Live.Ended {
-			named.add(j)
+			kinds.add(j)
 		}
 		for _, m := range j.Live.others {
 			add(m)
 		}
 	}
-	if slots -= named.outside(actorslots.Usable(w)); slots > w.Capacity() || !w.Resources.Fits(used) {
+	if slots -= kinds.seated(actorslots.Usable(w)); slots > w.Capacity() || !w.Resources.Fits(used) {
 		k.fail(capacity, "%s has %d slots and %s; with %s, %d ordinary slots and %s are leased", w.ID, w.Slots, w.Resources, of.ID, slots, used)
 	}
 }

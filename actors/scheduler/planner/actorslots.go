@@ -1,10 +1,23 @@
 package planner
 
-import "time"
+import (
+	"slices"
+	"time"
 
-// A worker's actor slots are only for named actors, which use an ordinary slot only while those are full. An actor slot
-// is never lent, and gates neither count nor close it. All other limits apply as usual. Kinds share these slots by time
-// (kinds.go). A stalled wake leaves its slot to other kinds (stalled.go).
+	"github.com/entropy-fabric/entropy"
+)
+
+// A worker's actor slots are only for runners, which use an ordinary slot while those are full, or while their kind has its
+// share of them (actorslots.PerKind). A free one goes to the runner that has waited longest, of any tenant. An actor slot is
+// never lent, and gates neither count nor close it. All other limits apply as usual.
+
+// actorKindOf returns the tenant and kind of a runner, or "" for any other job.
+func actorKindOf(j *entropy.Job) string {
+	if kind := j.RunnerOf(); kind != "" {
+		return j.TenantName() + "/" + kind
+	}
+	return ""
+}
 
 // ordinarySlots returns how many of its worker's ordinary slots a lease holds.
 func (l *lease) ordinarySlots() int {
@@ -15,10 +28,29 @@ func (l *lease) ordinarySlots() int {
 }
 
 // hasActorSlot reports whether a job with these requirements would get an actor slot on the worker.
-func (n *node) hasActorSlot(nd *need) bool { return nd.actorKind != nil && n.seats(nd.actorKind) }
+func (n *node) hasActorSlot(nd *need) bool { return nd.actorKind != "" && n.seats(nd.actorKind) }
 
 // seats reports whether the worker has a free actor slot for a kind.
-func (n *node) seats(k *actorKind) bool { return n.actorSlots > 0 && !n.bars(k) }
+func (n *node) seats(kind string) bool { return n.actorSlots > 0 && n.seatedOf(kind) < n.perKind }
+
+// seatedOf returns how many of the worker's actor slots a kind holds.
+func (n *node) seatedOf(kind string) (count int) {
+	for _, k := range n.seated {
+		if k == kind {
+			count++
+		}
+	}
+	return count
+}
+
+// holdActorSlot gives a kind an actor slot, or frees one if sign is −1.
+func (n *node) holdActorSlot(kind string, sign int) {
+	if n.actorSlots -= sign; sign > 0 {
+		n.seated = append(n.seated, kind)
+	} else if i := slices.Index(n.seated, kind); i >= 0 {
+		n.seated = slices.Delete(n.seated, i, i+1)
+	}
+}
 
 // hasSlot reports whether the worker has a free slot of either sort for a job with these requirements.
 func (n *node) hasSlot(nd *need) bool { return n.slots > 0 || n.hasActorSlot(nd) }
@@ -38,67 +70,55 @@ func (p *Planner) allowedOn(n *node, g *group) bool {
 
 // trialLease returns the lease that a job would have on the worker, with only the fields that node.hold reads.
 func (n *node) trialLease(nd *need) *lease {
-	return &lease{amounts: nd.amounts, gpus: n.pickGPUs(nd), inActorSlot: n.hasActorSlot(nd)}
+	return &lease{amounts: nd.amounts, gpus: n.pickGPUs(nd), actorKind: nd.actorKind, inActorSlot: n.hasActorSlot(nd)}
 }
 
-// reseatActors moves named actors, the oldest first, from ordinary slots into a worker's free actor slots. It leaves a slot
+// reseatRunners moves runners, the oldest first, from ordinary slots into a worker's free actor slots. It leaves a slot
 // free if another kind is next for it; otherwise a kind that also has an ordinary slot would never give up the actor slot.
-func (p *Planner) reseatActors(n *node) {
+func (p *Planner) reseatRunners(n *node) {
 	n.reseatLater = false
-	for p.setAside(n); n.actorSlots > 0; {
-		l := n.oldestWake(func(l *lease) bool { return !l.inActorSlot && !l.stalled && n.seats(l.actorKind) })
-		if l == nil {
-			return
+	for _, l := range n.runners {
+		if l.inActorSlot || !n.seats(l.actorKind) {
+			continue
 		}
-		if e, _ := p.nextActor(n, nil, p.time()); e.exists() && e.group.actorKind != l.actorKind {
+		if e, _ := p.nextRunner(n, nil, p.time()); e.exists() && e.group.actorKind != l.actorKind {
 			n.reseatLater = true
 			return
 		}
-		p.reseat(l, true, false)
+		p.reseat(l, true)
 	}
 }
 
-// unseatActors moves named actors into ordinary slots after their worker has lost actor slots.
-func (p *Planner) unseatActors(n *node) {
-	for n.actorSlots < 0 {
-		p.reseat(n.oldestWake(func(l *lease) bool { return l.inActorSlot && !l.stalled }), false, false)
-	}
-}
-
-// oldestWake returns the oldest lease of a named actor that satisfies ok, or nil.
-func (n *node) oldestWake(ok func(*lease) bool) (oldest *lease) {
-	for _, l := range n.leases {
-		if l.actorKind != nil && ok(l) && (oldest == nil || byAge(l, oldest) < 0) {
-			oldest = l
+// unseatRunners moves runners, the newest first, into ordinary slots after their worker has lost actor slots.
+func (p *Planner) unseatRunners(n *node) {
+	for _, l := range slices.Backward(n.runners) {
+		if l.inActorSlot && n.seatedOf(l.actorKind) > n.perKind {
+			p.reseat(l, false)
 		}
 	}
-	return oldest
+	for _, l := range slices.Backward(n.runners) {
+		if l.inActorSlot && n.actorSlots < 0 {
+			p.reseat(l, false)
+		}
+	}
 }
 
-// reseat changes the sort of slot that a named actor holds.
-func (p *Planner) reseat(l *lease, inActorSlot, stalled bool) {
+// reseat changes the sort of slot that a runner holds.
+func (p *Planner) reseat(l *lease, inActorSlot bool) {
 	p.countSlot(l, -1)
-	l.inActorSlot, l.stalled = inActorSlot, stalled
+	l.inActorSlot = inActorSlot
 	p.countSlot(l, 1)
-	l.node.findBarred()
 	p.changed(l.node)
 	p.markFreed(l.node)
 }
 
-// reseatLate fills the actor slots that stalled wakes have freed, or that were left for actors that have not taken them.
+// reseatLate fills the actor slots that were left for runners that have not taken them.
 func (p *Planner) reseatLate() {
 	for _, n := range p.nodes {
 		if n.reseatLater {
-			p.reseatActors(n)
+			p.reseatRunners(n)
 		}
 	}
-}
-
-func byAge(a, b *lease) int {
-	if c := a.since.Compare(b.since); c != 0 {
-		return c
-	}
-	return byHolder(a, b)
 }
 
 // countSlot adds a lease to the counts that depend on the sort of its slot, or subtracts it if sign is −1.
@@ -106,24 +126,46 @@ func (p *Planner) countSlot(l *lease, sign int) {
 	l.node.hold(l, sign)
 	p.bookLease(l, sign)
 	p.gate(l, sign)
-	p.chargeKind(l, sign)
 }
 
-// actorFirst returns the actor that is next for a free actor slot, with the index of the requirements that fit. If there is
-// none, it returns e and alternative. If e needs an ordinary slot, the actor must not keep it from starting next. A worker
-// asks for as many jobs as it has free slots, so an actor behind a long queue would otherwise never get its own.
-func (p *Planner) actorFirst(n *node, e entry, alternative int, now time.Time) (entry, int) {
+// runnerFirst returns the runner that is next for a free actor slot, with the index of the requirements that fit. If there is
+// none, it returns e and alternative. If e needs an ordinary slot, the runner must not keep it from starting next. A worker
+// asks for as many jobs as it has free slots, so a runner behind a long queue would otherwise never get its own.
+func (p *Planner) runnerFirst(n *node, e entry, alternative int, now time.Time) (entry, int) {
 	beside := e.group
-	if beside.name.named {
+	if beside.actorKind != "" {
 		beside = nil
 	}
-	actor, i := p.nextActor(n, beside, now)
-	if !actor.exists() {
-		return e, alternative
+	if runner, i := p.nextRunner(n, beside, now); runner.exists() {
+		return runner, i
 	}
-	p.kindClock = p.kindTime(actor.group.actorKind)
-	return actor, i
+	return e, alternative
 }
+
+// nextRunner returns the runner that is next for a free actor slot on the worker, if any, with the index of the requirements
+// that fit. Unless beside is nil, the runner must leave room for a job of that group.
+func (p *Planner) nextRunner(n *node, beside *group, now time.Time) (best entry, alternative int) {
+	if p.queuedRunners == 0 || n.actorSlots < 1 {
+		return best, 0
+	}
+	for _, t := range p.order {
+		if t.woken == 0 {
+			continue
+		}
+		for _, g := range t.groups {
+			if !n.hasActorSlot(&g.needs[0]) || !p.competes(n, g) || best.exists() && !g.jobs.first().older(best) {
+				continue
+			}
+			if i := p.startsOn(n, g, now); i >= 0 && (beside == nil || !shareLastPlace(g, beside) && n.fitsBoth(&g.needs[i], beside)) {
+				best, alternative = g.jobs.first(), i
+			}
+		}
+	}
+	return best, alternative
+}
+
+// older reports whether e has waited longer than o. Priorities only break ties, so that no kind can starve another.
+func (e entry) older(o entry) bool { return e.at < o.at || e.at == o.at && e.before(o) }
 
 // fitsBoth reports whether a group's job still fits the worker after another job has started there.
 func (n *node) fitsBoth(first *need, g *group) bool {
@@ -141,8 +183,8 @@ func shareLastPlace(a, b *group) bool {
 			t.policy.MaxGPUs > 0 && t.gpus+a.gpus+b.gpus > t.policy.MaxGPUs)
 }
 
-// sparesReservation reports whether a named actor would get an actor slot, and leave the job for which the worker is reserved
-// enough resources even if no actor in such a slot ever ends.
+// sparesReservation reports whether a runner would get an actor slot, and leave the job for which the worker is reserved
+// enough resources even if no runner in such a slot ever ends.
 func (n *node) sparesReservation(nd *need) bool {
 	if !n.hasActorSlot(nd) {
 		return false

@@ -43,54 +43,53 @@ func (l *lab) wantClaim(w entropy.WorkerID, n int, want string) {
 	}
 }
 
-func (l *lab) stop(id entropy.JobID) { l.finish(end{id: id, a: l.jobs[id].Lease.AssignmentID}) }
+func (l *lab) stop(id entropy.JobID) {
+	l.finish(end{id: l.id(id), a: l.jobs[l.id(id)].Lease.AssignmentID})
+}
 
 func (l *lab) wantHurdle(id entropy.JobID, text, fix string) {
 	l.tb.Helper()
-	if h, _ := l.p.Explain(id, l.now); len(h) == 0 || !strings.Contains(h[0].Text, text) || !strings.Contains(h[0].Fix, fix) {
+	if h, _ := l.p.Explain(l.id(id), l.now); len(h) == 0 || !strings.Contains(h[0].Text, text) || !strings.Contains(h[0].Fix, fix) {
 		l.tb.Errorf("%s waits because of %+v, want %q with the fix %q", id, h, text, fix)
 	}
 }
 
-func (l *lab) wantAdvice(id entropy.JobID, want string) {
-	l.tb.Helper()
-	if got := l.p.Shortage(id, time.Minute, l.now).Advice; got != want {
-		l.tb.Errorf("the advice for %s is %q, want %q", id, got, want)
-	}
+func ofKind(tenant, kind string) entropy.JobSpec {
+	return entropy.JobSpec{Tenant: tenant, Actor: true, Name: kind + "/"}
 }
 
-func actorWith(change func(*entropy.JobSpec)) entropy.JobSpec {
-	spec := namedActor
+func runnerWith(change func(*entropy.JobSpec)) entropy.JobSpec {
+	spec := runner
 	change(&spec)
 	return spec
 }
 
-func TestActorSlotIsOnlyForNamedActors(t *testing.T) {
+func TestActorSlotIsOnlyForRunners(t *testing.T) {
 	l := fullLab(t, entropy.Policy{})
 	l.submit("job", time.Hour, entropy.JobSpec{Priority: 9})
 	l.submit("unnamed", time.Hour, entropy.JobSpec{Actor: true})
-	l.submit("cpu", time.Hour, actorWith(func(s *entropy.JobSpec) { s.Resources = entropy.Resources{"cpu": entropy.Unit} }))
+	l.submit("cpu", time.Hour, runnerWith(func(s *entropy.JobSpec) { s.Resources = entropy.Resources{"cpu": entropy.Unit} }))
 	l.wantHurdle("cpu", "enough free resources", "")
-	l.submit("x", time.Hour, namedActor)
-	l.submit("y", time.Hour, namedActor)
+	l.submit("x", time.Hour, runner)
+	l.submit("y", time.Hour, runner)
 	l.wantClaim("w", 9, "x")
-	l.wantHurdle("y", "including the actor slots", "")
-	l.wantAdvice("y", "ask an admin to restart worker w with --actor-slots 2")
-	l.wantAdvice("cpu", "")
+	l.wantHurdle("y", "including the actor slots; ask an admin to restart worker w with --actor-slots 16", "")
+	l.submit("other", time.Hour, ofKind("", "other"))
+	l.wantHurdle("other", "with --actor-slots 2", "")
+	l.change(l.id("other"), func(j *entropy.Job) { j.State = entropy.Canceled })
 	l.setActorSlots("w", 0)
-	l.wantHurdle("y", "there are no actor slots", "")
-	l.wantAdvice("y", "ask an admin to restart worker w with --actor-slots 1")
+	l.wantHurdle("y", "there are no actor slots; ask an admin to restart worker w with --actor-slots 1", "")
 	l.stop("a") // x has moved to an ordinary slot
 	l.wantClaim("w", 9, "")
 	l.setActorSlots("w", 1)
 	l.wantClaim("w", 9, "job")
 }
 
-func TestActorMovesToAFreedActorSlot(t *testing.T) {
+func TestRunnerMovesToAFreedActorSlot(t *testing.T) {
 	l := fullLab(t, entropy.Policy{})
 	l.stop("a")
-	l.submit("x", time.Hour, namedActor)
-	l.submit("y", time.Hour, namedActor)
+	l.submit("x", time.Hour, runner)
+	l.submit("y", time.Hour, runner)
 	l.submit("job", time.Hour, entropy.JobSpec{})
 	l.wantClaim("w", 9, "x y")
 	l.stop("x")
@@ -113,7 +112,7 @@ func TestActorSlotKeepsLimits(t *testing.T) {
 			c.worker(&w)
 			l.p.SetWorker(&w)
 		}
-		if l.submit("x", time.Hour, namedActor); len(l.claim("w", 1)) > 0 {
+		if l.submit("x", time.Hour, runner); len(l.claim("w", 1)) > 0 {
 			t.Errorf("%s: the actor has started", name)
 		}
 	}
@@ -123,8 +122,8 @@ func TestGateIgnoresActorSlots(t *testing.T) {
 	l := fullLab(t, entropy.Policy{})
 	l.stop("a")
 	l.p.SetPolicy(&entropy.Policy{Gates: []service.Gate{{Slots: 1, Priority: 50}}}, l.now)
-	l.submit("x", time.Hour, namedActor)
-	l.submit("y", time.Hour, namedActor)
+	l.submit("x", time.Hour, runner)
+	l.submit("y", time.Hour, runner)
 	l.wantHurdle("x", "nothing is blocking it", "")
 	l.wantClaim("w", 9, "x")
 	l.wantHurdle("y", "reserved for jobs submitted with priority 50", "")
@@ -142,7 +141,7 @@ func TestActorSlotIsFilledBeforeAnUrgentQueue(t *testing.T) {
 		l := fullLab(t, entropy.Policy{Queues: map[string]service.QueuePolicy{jobs.DefaultQueue: {MaxRunning: c.maxRunning}}})
 		l.stop("a")
 		l.submit("urgent", time.Hour, entropy.JobSpec{Priority: 9, Resources: entropy.Resources{"mem": 60}})
-		l.submit("x", time.Hour, actorWith(func(s *entropy.JobSpec) { s.Resources = entropy.Resources{"mem": c.mem} }))
+		l.submit("x", time.Hour, runnerWith(func(s *entropy.JobSpec) { s.Resources = entropy.Resources{"mem": c.mem} }))
 		l.wantClaim("w", 2, c.want)
 	}
 }
@@ -151,7 +150,7 @@ func TestActorSlotEndsPrefetching(t *testing.T) {
 	l, _, _ := aheadLab(t, entropy.Policy{})
 	l.setActorSlots("w1", 1)
 	b := l.earmark("w1", 1)[0]
-	l.submit("x", time.Hour, actorWith(func(s *entropy.JobSpec) { s.Priority = -5 }))
+	l.submit("x", time.Hour, runnerWith(func(s *entropy.JobSpec) { s.Priority = -5 }))
 	if l.succeed("a", b) {
 		t.Error("the worker goes on without a claim, so the actor never starts")
 	}
@@ -160,11 +159,11 @@ func TestActorSlotEndsPrefetching(t *testing.T) {
 
 func TestActorSlotIsNotLent(t *testing.T) {
 	l := fullLab(t, entropy.Policy{})
-	l.submit("x", time.Hour, namedActor)
+	l.submit("x", time.Hour, runner)
 	l.wantClaim("w", 1, "x")
-	l.p.SetLending("x", true)
+	l.p.SetLending(l.id("x"), true)
 	l.submit("child", time.Hour, entropy.JobSpec{})
-	l.change("child", func(j *entropy.Job) { j.Lineage = &jobs.Lineage{Ancestors: []entropy.JobID{"x"}} })
+	l.change("child", func(j *entropy.Job) { j.Lineage = &jobs.Lineage{Ancestors: []entropy.JobID{l.id("x")}} })
 	l.wantClaim("w", 1, "")
 	l.stop("a")
 	l.wantClaim("w", 1, "child")
@@ -180,8 +179,8 @@ func TestActorSlotBesideAReservation(t *testing.T) {
 		if l.run(l.now.Add(time.Hour)); l.p.workers["w"].reserved == nil {
 			t.Fatalf("%s has no reservation", name)
 		}
-		l.submit("greedy", 99*time.Hour, actorWith(func(s *entropy.JobSpec) { s.Resources = entropy.Resources{"mem": 20} }))
-		l.submit("modest", 99*time.Hour, actorWith(func(s *entropy.JobSpec) { s.Resources = entropy.Resources{"mem": 10} }))
+		l.submit("greedy", 99*time.Hour, runnerWith(func(s *entropy.JobSpec) { s.Resources = entropy.Resources{"mem": 20} }))
+		l.submit("modest", 99*time.Hour, runnerWith(func(s *entropy.JobSpec) { s.Resources = entropy.Resources{"mem": 10} }))
 		l.wantClaim("w", 9, "modest")
 		if l.run(l.now.Add(8*time.Hour + time.Minute)); l.state(name) != entropy.Running {
 			t.Errorf("%s is %s", name, l.state(name))
@@ -191,54 +190,51 @@ func TestActorSlotBesideAReservation(t *testing.T) {
 
 func TestActorSlotAndPreemption(t *testing.T) {
 	l := fullLab(t, entropy.Policy{PreemptPriority: new(5)})
-	l.submit("x", time.Hour, actorWith(func(s *entropy.JobSpec) { s.Priority, s.Preemptible = 5, true }))
+	l.submit("x", time.Hour, runnerWith(func(s *entropy.JobSpec) { s.Priority, s.Preemptible = 5, true }))
 	if asked := l.p.Preemptions(l.now); len(asked) > 0 {
 		t.Errorf("an actor with a free actor slot preempts %+v", asked)
 	}
 	l.wantClaim("w", 1, "x")
 	l.stop("x")
-	l.submit("y", time.Hour, actorWith(func(s *entropy.JobSpec) { s.Priority, s.Preemptible = -1, true }))
+	l.submit("y", time.Hour, runnerWith(func(s *entropy.JobSpec) { s.Priority, s.Preemptible = -1, true }))
 	l.wantClaim("w", 1, "y")
 	l.submit("urgent", time.Hour, entropy.JobSpec{Priority: 9})
-	if asked := l.p.Preemptions(l.now); len(asked) != 1 || asked[0].Job == "y" {
+	if asked := l.p.Preemptions(l.now); len(asked) != 1 || asked[0].Job == l.id("y") {
 		t.Errorf("an ordinary job preempts %+v, want one job in an ordinary slot", asked)
 	}
 }
 
-func TestShortageNamesOnlyOwnJobs(t *testing.T) {
+func TestKindGetsItsShareOfActorSlots(t *testing.T) {
 	l := fullLab(t, entropy.Policy{})
+	l.setActorSlots("w", 16)
+	for _, id := range []string{"x", "y", "z"} {
+		l.submit(id, time.Hour, runner)
+	}
+	l.submit("theirs", time.Hour, ofKind("other", "k"))
+	l.wantClaim("w", 9, "theirs x y")
+	l.wantHurdle("z", "its share of the actor slots; ask an admin to restart worker w with --actor-slots 24", "")
 	l.stop("a")
-	l.submit("theirs", time.Hour, entropy.JobSpec{Tenant: "other"})
-	l.submit("hung", time.Hour, namedActor)
-	l.claim("w", 2)
-	l.submit("x", time.Hour, namedActor)
-	l.submit("lost", time.Hour, actorWith(func(s *entropy.JobSpec) { s.Handler = "absent" }))
-	holders := func(after time.Duration) string {
-		s := l.p.Shortage("x", time.Minute, l.now.Add(after))
-		return fmt.Sprint(s.Actors, s.Stuck, s.ForeignActors, s.Jobs, s.ForeignJobs)
-	}
-	if got := holders(0); got != "[hung] 0 0 [] 0" {
-		t.Errorf("before any job is old, the holders are %s", got)
-	}
-	if got := holders(time.Minute); got != "[hung] 1 0 [b] 1" {
-		t.Errorf("the holders are %s", got)
-	}
-	l.now = l.now.Add(time.Minute)
-	l.stop("hung")
-	l.submit("their actor", time.Hour, ofKind("other", "k"))
-	l.wantClaim("w", 1, "their actor")
-	if got := holders(0); got != "[] 0 1 [b] 1" {
-		t.Errorf("with another tenant's actor, the holders are %s", got)
-	}
-	if h, _ := l.p.Explain("x", l.now); strings.Contains(h[0].Text, "at the latest") {
-		t.Errorf("an actor is promised a time: %s", h[0].Text)
-	}
-	if s := l.p.Shortage("lost", time.Minute, l.now); s.Hurdle.Code != "" {
-		t.Errorf("an actor without a worker waits for capacity: %+v", s)
-	}
+	l.wantClaim("w", 9, "z")
+	l.submit("job", time.Hour, entropy.JobSpec{})
+	l.stop("x") // z takes its place
+	l.wantClaim("w", 9, "job")
 }
 
-// In random runs, actors fill their own slots first, no slot is used twice, and none that a queued job could use stays free.
+func TestLongestWaitingRunnerGetsTheActorSlot(t *testing.T) {
+	l := fullLab(t, entropy.Policy{})
+	l.stop("a")
+	l.submit("x", time.Hour, runner)
+	l.submit("y", time.Hour, runner)
+	l.wantClaim("w", 9, "x y")
+	l.submit("old", time.Hour, ofKind("other", "k"))
+	l.now = l.now.Add(time.Second)
+	l.submit("urgent", time.Hour, entropy.JobSpec{Actor: true, Name: "urgent/", Priority: 9})
+	l.stop("x")
+	l.wantHurdle("urgent", "runners that have waited longer", "")
+	l.wantClaim("w", 9, "old")
+}
+
+// In random runs, runners fill their own slots first, no slot is used twice, and none that a queued job could use stays free.
 func TestActorSlotsAtRandom(t *testing.T) {
 	for seed := range uint64(40) {
 		r, l := rng(seed), newLab(t, entropy.Policy{Gates: []service.Gate{{Slots: 1, Priority: 5}}})
@@ -247,7 +243,7 @@ func TestActorSlotsAtRandom(t *testing.T) {
 		for step := range 200 {
 			switch l.now = l.now.Add(time.Second); r.IntN(5) {
 			case 0, 1:
-				ids = append(ids, l.submit(fmt.Sprint("j", step), time.Hour, []entropy.JobSpec{{}, namedActor}[r.IntN(2)]).ID)
+				ids = append(ids, l.submit(fmt.Sprint("j", step), time.Hour, []entropy.JobSpec{{}, ofKind("", fmt.Sprint(step))}[r.IntN(2)]).ID)
 			case 2, 3:
 				if running := slices.DeleteFunc(slices.Clone(ids), func(id entropy.JobID) bool { return l.jobs[id].Lease == nil }); len(running) > 0 {
 					l.stop(running[r.IntN(len(running))])
@@ -258,12 +254,12 @@ func TestActorSlotsAtRandom(t *testing.T) {
 			started := l.claim("w", 9)
 			count := map[string]int{}
 			for _, j := range l.jobs {
-				count[fmt.Sprint(j.State, j.Spec.Named != nil)]++
+				count[fmt.Sprint(j.State, j.RunnerOf() != "")]++
 			}
 			n := l.p.workers["w"]
 			own := min(count["runningtrue"], actorslots.Of(n.worker))
 			ordinary := count["runningfalse"] + count["runningtrue"] - own
-			overfull := ordinary > 2 && slices.ContainsFunc(started, func(id string) bool { return !l.p.leases[entropy.JobID(id)].inActorSlot })
+			overfull := ordinary > 2 && slices.ContainsFunc(started, func(id string) bool { return !l.p.leases[l.id(entropy.JobID(id))].inActorSlot })
 			idle := ordinary < 2 && l.p.Len() > 0 || n.actorSlots > 0 && count["pendingtrue"] > 0
 			if overfull || idle || n.slots != 3-ordinary || n.actorSlots != actorslots.Of(n.worker)-own || l.p.below[0] != ordinary {
 				t.Fatalf("seed %d, step %d: jobs %v, free slots %d+%d, below the gate %d", seed, step, count, n.slots, n.actorSlots, l.p.below[0])

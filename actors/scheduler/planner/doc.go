@@ -18,6 +18,6 @@
 // only if they do not delay it (backfill; reserve.go). Urgent jobs may preempt preemptible ones (preempt.go). Actors
 // lend their slots to jobs deeper in a job tree (loans.go). Short jobs are assigned to a worker before it has room for
 // them, and wait in its local queue (grants; grant.go). Short jobs that may not start without an ACK are only announced
-// to the worker in advance (earmarks; earmark.go). Named actors have further slots of their own (actorslots.go),
-// which their kinds share equally by time (kinds.go). A wake that commits nothing leaves its slot to other kinds (stalled.go).
+// to the worker in advance (earmarks; earmark.go). Runners have further slots of their own (actorslots.go), and are
+// told when other jobs wait for their places (rivals.go).
 package planner

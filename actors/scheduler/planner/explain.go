@@ -383,7 +383,7 @@ func (x *explainer) room() {
 		}
 	}
 	when := ""
-	if !soonest.IsZero() && x.g.actorKind == nil { // another actor may get that capacity
+	if !soonest.IsZero() && x.g.actorKind == "" { // another runner may get that capacity
 		when = "; based on run timeouts, capacity will be free at " + soonest.UTC().Format(time.RFC3339) + " at the latest"
 	}
 	aside, only := x.aside()
@@ -434,7 +434,7 @@ func (x *explainer) turn() {
 		x.add(Unclaimed, "", renewingText, human.Some(names(x.schedulable), 3))
 		return
 	}
-	if x.actorTurn() {
+	if x.runnerTurn() {
 		return
 	}
 	ahead := 0

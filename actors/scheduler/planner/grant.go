@@ -286,7 +286,7 @@ func (p *Planner) Recalls(idle iter.Seq[entropy.WorkerID]) (workers []entropy.Wo
 }
 
 // overtaken reports whether a queued job should get the pool's worker before the jobs that wait in the pool, because it
-// is more urgent, is a woken actor or belongs to another tenant. An actor that has an actor slot need not.
+// is more urgent, is a woken actor or belongs to another tenant. A runner that has an actor slot need not.
 func (p *Planner) overtaken(o *pool) bool {
 	for _, t := range p.order {
 		for _, g := range t.groups {

@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
+	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 )
 
 var oneCPU = entropy.JobSpec{Resources: entropy.Resources{"cpu": entropy.Unit}}
@@ -143,9 +144,10 @@ func TestWakeRecallsGrants(t *testing.T) {
 		t.Fatal("the worker has no waiting grants")
 	}
 	y.now = y.now.Add(time.Millisecond)
-	y.submit(1, entropy.JobSpec{Resources: oneCPU.Resources, Actor: true, Named: new(jobs.ActorName)})
+	y.Sync(&entropy.Job{ID: entropy.JobID(runnerid.New("x")), Version: 1, State: entropy.Pending, EligibleAt: new(y.now),
+		Spec: entropy.JobSpec{Resources: oneCPU.Resources, Actor: true, Name: "k/"}}, y.now)
 	if len(y.Recalls(nobody)) != 1 {
-		t.Error("a woken actor waits behind the grants")
+		t.Error("a runner waits behind the grants")
 	}
 }
 

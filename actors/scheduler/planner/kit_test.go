@@ -7,11 +7,13 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 )
 
 var epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -78,8 +80,27 @@ func (l *lab) devices(w *jobs.Worker, models ...string) {
 	l.p.SetWorker(w)
 }
 
-// submit queues a job that will run for the given length of time.
+// id returns the ID of the job or runner that was submitted under a name.
+func (l *lab) id(name entropy.JobID) entropy.JobID {
+	if l.jobs[name] == nil {
+		return entropy.JobID(runnerid.New(string(name)))
+	}
+	return name
+}
+
+// shortID is the inverse of [lab.id].
+func shortID(id entropy.JobID) string {
+	if runnerid.Is(id) {
+		return string(id[len("runner-"):strings.LastIndexByte(string(id), '-')])
+	}
+	return string(id)
+}
+
+// submit queues a job that will run for the given length of time. If its spec is named KIND/, it is a runner.
 func (l *lab) submit(id string, length time.Duration, spec entropy.JobSpec) *entropy.Job {
+	if strings.HasSuffix(spec.Name, "/") {
+		id = runnerid.New(id)
+	}
 	at := l.now
 	j := &entropy.Job{ID: entropy.JobID(id), Version: 1, State: entropy.Pending, EligibleAt: &at, Spec: spec}
 	l.jobs[j.ID], l.length[j.ID] = j, length
@@ -112,7 +133,7 @@ func (l *lab) claim(w entropy.WorkerID, n int) (ids []string) {
 		if l.onStart != nil {
 			l.onStart(l.jobs[c.ID])
 		}
-		ids = append(ids, string(c.ID))
+		ids = append(ids, shortID(c.ID))
 	}
 	return ids
 }
@@ -171,7 +192,7 @@ func (l *lab) finish(e end) {
 	})
 }
 
-func (l *lab) state(id string) entropy.State { return l.jobs[entropy.JobID(id)].State }
+func (l *lab) state(id string) entropy.State { return l.jobs[l.id(entropy.JobID(id))].State }
 
 // wait returns how long a job waited, or has been waiting.
 func (l *lab) wait(id entropy.JobID) time.Duration {

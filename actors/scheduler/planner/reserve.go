@@ -37,7 +37,6 @@ func (p *Planner) Reserve(now time.Time) {
 		r.start, _ = p.roomAt(n, r.group)
 	}
 	p.reviewBlock()
-	p.findStalled()
 	p.reseatLate()
 	limit, searches := max(1, len(p.workers)/4), 0
 	for _, g := range p.overdue(at) {
@@ -109,7 +108,7 @@ func (p *Planner) lacksRoom(g *group) bool {
 // fitsNow reports whether some worker has free capacity that a group's jobs may use.
 func (p *Planner) fitsNow(g *group) bool {
 	nodes := p.roomy
-	if g.name.level != (level{}) || g.name.named { // even a full worker may have a slot to borrow, or an actor slot
+	if g.name.level != (level{}) || g.actorKind != "" { // even a full worker may have a slot to borrow, or an actor slot
 		nodes = p.nodes
 	}
 	for _, n := range nodes {
@@ -145,7 +144,7 @@ func (p *Planner) roomAt(n *node, g *group) (at time.Time, ending int) {
 		leases = slices.DeleteFunc(slices.Clone(leases), g.name.level.ignores)
 	}
 	m.worker, m.slots, m.free, m.gpus = n.worker, seen.slots, append(m.free[:0], seen.free...), append(m.gpus[:0], n.gpus...)
-	m.actorSlots, m.barred, m.devices, m.takes = n.actorSlots, n.barred, n.devices, n.takes
+	m.actorSlots, m.perKind, m.seated, m.devices, m.takes = n.actorSlots, n.perKind, append(m.seated[:0], n.seated...), n.devices, n.takes
 	for i := 0; ; i++ {
 		if m.fits(g.needs) >= 0 {
 			return at, i

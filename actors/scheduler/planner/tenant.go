@@ -21,9 +21,8 @@ type tenant struct {
 	policy service.TenantPolicy
 	weight float64
 	groups []*group
-	kinds  map[string]*actorKind
 	queued int
-	woken  int // the woken actors among its queued jobs
+	woken  int // the runners and woken actors among its queued jobs
 
 	running int
 	slots   int            // one for each member of its running jobs

@@ -10,9 +10,9 @@ import (
 // key cannot express that: an old job of low priority may be ahead of an urgent one, which is ahead of the actor. So
 // woken actors have their own groups, and replace the job that the keys have chosen.
 
-// woken reports whether a job is an actor that runs on demand: it has a name, or has slept.
+// woken reports whether a job is an actor that runs on demand: it is a runner, or has slept.
 func woken(j *entropy.Job) bool {
-	return j.Spec.Named != nil || j.Actor != nil && (j.Actor.WakeAfter != nil || j.Actor.Began > 0)
+	return j.RunnerOf() != "" || j.Actor != nil && (j.Actor.WakeAfter != nil || j.Actor.Began > 0)
 }
 
 // overtakes reports whether e is a woken actor that goes ahead of o regardless of their keys.

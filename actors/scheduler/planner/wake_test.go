@@ -7,10 +7,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-var namedActor = entropy.JobSpec{Actor: true, Named: &jobs.ActorName{Kind: "k", Name: "n"}}
+var runner = entropy.JobSpec{Actor: true, Name: "k/"}
 
 func TestWakesOvertakeEqualAndLowerPriorities(t *testing.T) {
 	for age, want := range map[time.Duration]string{time.Second: "urgent z y batch", time.Hour: "z y batch urgent"} {
@@ -18,9 +17,9 @@ func TestWakesOvertakeEqualAndLowerPriorities(t *testing.T) {
 		l.worker("w", 4, nil)
 		l.submit("batch", time.Hour, entropy.JobSpec{})
 		l.now = l.now.Add(age)
-		l.submit("z", time.Second, namedActor)
+		l.submit("z", time.Second, runner)
 		l.now = l.now.Add(time.Second)
-		l.submit("y", time.Second, namedActor)
+		l.submit("y", time.Second, runner)
 		l.submit("urgent", time.Hour, entropy.JobSpec{Priority: 5})
 		if got := strings.Join(l.claim("w", 4), " "); got != want {
 			t.Errorf("with a job that has waited for %s: %s, want %s", age, got, want)
@@ -37,7 +36,7 @@ func TestWakeUsesOnlyItsTenantsReservation(t *testing.T) {
 		l.claimAll()
 		l.submit("large", time.Hour, entropy.JobSpec{Resources: gpus(3), Tenant: tenant})
 		l.run(l.now.Add(time.Hour))
-		spec := namedActor
+		spec := runner
 		spec.Resources = gpus(1)
 		if l.submit("actor", time.Second, spec); len(l.claim("w", 1)) != want {
 			t.Errorf("beside a reservation of tenant %q, the actor is %s", tenant, l.state("actor"))
@@ -53,14 +52,14 @@ func TestWakeOvertakesAMultiNodeJob(t *testing.T) {
 	}
 	l.submit("wide", time.Hour, entropy.JobSpec{Nodes: &entropy.Nodes{Most: 2}})
 	l.now = l.now.Add(time.Second)
-	l.submit("actor", time.Second, namedActor)
+	l.submit("actor", time.Second, runner)
 	if l.run(l.now.Add(time.Minute)); l.state("actor") != entropy.Succeeded || l.state("wide") != entropy.Running {
 		t.Errorf("the actor is %s, and the job %s", l.state("actor"), l.state("wide"))
 	}
 }
 
 func TestSteadyWakesDoNotStarveAReservedJob(t *testing.T) {
-	l, spec := newLab(t, entropy.Policy{}), namedActor
+	l, spec := newLab(t, entropy.Policy{}), runner
 	l.worker("w", 4, gpus(3))
 	spec.Resources = gpus(1)
 	for i := range 100 {
