@@ -11,7 +11,7 @@
 //	schedule:<name>    step "fired", which recurs unless the schedule is paused
 //
 // The calls of a Python pool yield only outcomes. They come in bursts, and their times depend on whether an interpreter is warm.
-// So do named actors, under the name of their kind, because their steps and times follow their messages.
+// So do runners, whose times follow their messages. Named actors have no attempts, and yield nothing.
 package own
 
 import (
@@ -28,6 +28,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/api/service"
+	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
@@ -72,7 +73,7 @@ type job struct {
 	tenant      string // "" if unknown
 	number      uint64
 	pending     time.Time
-	untimed     bool // it is a call of a Python pool, or a named actor
+	untimed     bool // it is a call of a Python pool, or a runner
 	held        bool // it is on hold
 	deferred    bool // its steps are held back from the analyzer; see short.go
 	*attempt         // nil while the job is only submitted, to save memory in a long queue
@@ -158,8 +159,15 @@ func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []
 	if !ok || e.Type == jobs.JobEdited || e.Type == jobs.JobLimitAnswered { // an edited job stays in its series
 		return all
 	}
+	if e.Type == jobs.JobParked || attrs.Spec != nil && attrs.Spec.Named != nil {
+		m.jobs.remove(id)
+		return all
+	}
 	j := m.jobs.get(id)
 	if j == nil {
+		if unordered[e.Type] { // such as a named actor's messages, which must not evict other jobs
+			return all
+		}
 		j = &job{caseID: "job/" + id}
 		m.jobs.put(j.caseID[len("job/"):], j)
 	}
@@ -239,14 +247,11 @@ var terminal = map[string]bool{entropy.JobSucceeded: true, entropy.JobFailed: tr
 // learn stores the job's name, queue, worker and assignment from an event's attributes.
 func (j *job) learn(attrs *skim.JobAttrs, last *names) {
 	if s := attrs.Spec; s != nil {
-		j.untimed = s.Pool != nil || s.Named != nil
+		j.untimed = s.Pool != nil || runnerid.Is(j.caseID[len("job/"):])
 		if j.tenant, j.number = s.Tenant, uint64(attrs.Number); j.number > 0 { // history written by earlier releases has no tenant or number
 			j.tenant = cmp.Or(j.tenant, jobs.DefaultTenant)
 		}
 		j.name, j.queue = nameOf(s.Name, s.Handler, s.Image, s.Command), entityLike(&last.queue, Queue, cmp.Or(s.Queue, "default"))
-		if s.Named != nil {
-			j.name = s.Named.Kind
-		}
 		if j.name != "" {
 			j.name = entityLike(&last.name, Jobs, j.name)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/schedules"
+	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 )
 
 var at0 = time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
@@ -59,22 +60,22 @@ func tell(t *testing.T, m *Mapper, lines []line) (said []string) {
 
 // proves E-2 of the fabric itself: each type of journal event maps to the expected observations.
 func TestObservations(t *testing.T) {
+	runner := "job:" + runnerid.New("1")
 	for name, tt := range map[string]struct {
 		lines []line
 		want  []string
 	}{
-		"named actors that share a slot": {[]line{
-			{0, "job:1", entropy.JobSubmitted, `{"spec":{"name":"k/a","named":{"kind":"k","name":"a"}},"state":"pending"}`},
-			{0, "job:2", entropy.JobSubmitted, `{"spec":{"name":"k/b","named":{"kind":"k","name":"b"}},"state":"pending"}`},
-			{1, "job:1", entropy.JobAssigned, `{"assignment_id":"a1","worker_id":"w"}`},
-			{2, "job:1", jobs.JobStarted, `{"assignment_id":"a1"}`},
-			{60, "job:1", jobs.JobSlept, `{"assignment_id":"a1"}`},
-			{60, "job:2", entropy.JobAssigned, `{"assignment_id":"a2","worker_id":"w"}`},
-			{61, "job:2", jobs.JobStarted, `{"assignment_id":"a2"}`},
-			{70, "job:2", entropy.JobSucceeded, `{"assignment_id":"a2"}`},
-			{900, "job:1", jobs.JobEligible, ``},
-			{990, "job:1", entropy.JobAssigned, `{"assignment_id":"a3","worker_id":"w"}`},
-		}, []string{"worker:w attempt =succeeded .", "jobs:k attempt =succeeded ."}},
+		"a named actor and its runner": {[]line{
+			{0, "job:1", entropy.JobSubmitted, `{"spec":{"name":"k/a","named":{"kind":"k","name":"a"}},"state":"scheduled"}`},
+			{0, runner, entropy.JobSubmitted, `{"spec":{"name":"k/"},"state":"pending"}`},
+			{9, runner, entropy.JobAssigned, `{"assignment_id":"a1","worker_id":"w"}`},
+			{20, runner, jobs.JobStarted, `{"assignment_id":"a1"}`},
+			{21, "job:1", jobs.JobTurnsCommitted, ``},
+			{22, "job:1", entropy.JobRetrying, `{"reason":"exit"}`},
+			{60, "job:1", jobs.JobParked, ``},
+			{900, runner, entropy.JobSucceeded, `{"assignment_id":"a1"}`},
+			{990, "job:1", entropy.JobSucceeded, ``},
+		}, []string{"worker:w attempt =succeeded .", "jobs:k/ attempt =succeeded ."}},
 		"a job that succeeds": {[]line{
 			{0, "job:1", entropy.JobSubmitted, `{"spec":{"name":"nightly","command":["/bin/true"],"queue":"q"},"state":"pending"}`},
 			{3, "job:1", entropy.JobAssigned, `{"assignment_id":"a1","worker_id":"w"}`},

@@ -18,7 +18,7 @@ func (w *Watcher) Describe(j *entropy.Job) *entropy.Job {
 	case j == nil:
 	case j.State == entropy.Running && j.Lease != nil:
 		a, progress = w.current(j)
-	case j.State == entropy.Succeeded:
+	case j.State == entropy.Succeeded && j.RunnerOf() == "": // a runner's usage follows its messages
 		if i := slices.IndexFunc(j.Attempts, func(t entropy.Attempt) bool { return t.End == entropy.EndSucceeded }); i >= 0 {
 			a.Notices = sizing(&j.Attempts[i])
 		}

@@ -46,7 +46,8 @@ func (t Totals) Plus(o Totals) Totals {
 // NeedsEvents reports whether a job's record lacks something that [Past] needs: old attempts,
 // or the checkpoints of failed ones.
 func NeedsEvents(j *entropy.Job) bool {
-	return len(j.Attempts) >= jobs.MaxAttemptsKept-1 || j.Spec.Named != nil || j.Spec.Checkpoint != nil && slices.ContainsFunc(j.Attempts, wasted)
+	return len(j.Attempts) >= jobs.MaxAttemptsKept-1 || j.Spec.Named != nil && len(j.Attempts) > 0 ||
+		j.Spec.Checkpoint != nil && slices.ContainsFunc(j.Attempts, wasted)
 }
 
 func wasted(t entropy.Attempt) bool {

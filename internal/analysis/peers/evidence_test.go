@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 	"github.com/entropy-fabric/entropy/api/schedules"
 )
 
@@ -137,21 +138,21 @@ func TestPersistentActorsAreNoEvidence(t *testing.T) {
 	}
 }
 
-func TestNamedActorsHaveNoUsualDuration(t *testing.T) {
+func TestRunnersHaveNoUsualDuration(t *testing.T) {
 	m := New()
-	actor := func(id, name string) *entropy.Job {
-		return running(id, entropy.JobSpec{Name: "k/" + name, Actor: true, Persistent: true, Named: &jobs.ActorName{Kind: "k", Name: name}}, epoch)
+	runner := func(id string) *entropy.Job {
+		return running(runnerid.New(id), entropy.JobSpec{Name: "k/", Actor: true, Persistent: true}, epoch)
 	}
 	for i := range 50 {
-		j := actor(fmt.Sprint(i), "a")
+		j := runner(fmt.Sprint(i))
 		m.Job(j, epoch)
 		m.Job(done(j, epoch.Add(time.Minute)), epoch.Add(time.Minute))
 	}
-	busy := actor("busy", "a")
+	busy := runner("busy")
 	m.Job(busy, epoch)
 	m.findStuck(epoch.Add(24 * time.Hour))
-	if m.Stuck(busy.ID) != "" || expected(m, busy, epoch) != nil || keyOf(busy) != keyOf(actor("other", "b")) {
-		t.Errorf("the actor is timed, or is not grouped by its kind: %q, %+v", m.Stuck(busy.ID), keyOf(busy))
+	if m.Stuck(busy.ID) != "" || expected(m, busy, epoch) != nil {
+		t.Errorf("the runner is timed: %q", m.Stuck(busy.ID))
 	}
 }
 

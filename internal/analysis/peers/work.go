@@ -10,7 +10,7 @@ import (
 )
 
 // Work identifies a group of one tenant's jobs whose durations are compared. Jobs are grouped by name. Unnamed jobs are
-// grouped by their array or, if they have none, by their command, inputs and environment variables. Named actors are grouped by kind.
+// grouped by their array or, if they have none, by their command, inputs and environment variables.
 type Work struct {
 	Tenant, Name string
 	Array        entropy.JobID
@@ -19,9 +19,6 @@ type Work struct {
 
 func keyOf(j *entropy.Job) Work {
 	k := Work{Tenant: j.TenantName(), Name: j.Spec.Name}
-	if j.Spec.Named != nil {
-		k.Name = j.Spec.Named.Kind + "/"
-	}
 	if k.Name != "" {
 		return k
 	}
@@ -73,7 +70,7 @@ type sample struct {
 func (x *sample) end() int64 { return x.start + int64(x.took) }
 
 // openEnded reports whether a job runs for as long as it gets input, so that its duration means nothing.
-func openEnded(j *entropy.Job) bool { return j.Spec.Console != nil || j.Spec.Named != nil }
+func openEnded(j *entropy.Job) bool { return j.Spec.Console != nil || j.RunnerOf() != "" }
 
 // sampleOf returns an attempt as a sample, if it succeeded and its duration is that of a whole, undisturbed run.
 func sampleOf(j *entropy.Job, t *entropy.Attempt) (sample, bool) {

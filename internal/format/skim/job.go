@@ -22,9 +22,9 @@ type JobAttrs struct {
 // JobSpec holds the fields of a spec from which the analyzer derives a job's series.
 type JobSpec struct {
 	Name, Handler, Image, Queue, Tenant string
-	Command                             []string               // may be skipped if Name is set
-	Pool                                *struct{}              // set for a call of a Python pool
-	Named                               *struct{ Kind string } // set for a named actor
+	Command                             []string  // may be skipped if Name is set
+	Pool                                *struct{} // set for a call of a Python pool
+	Named                               *struct{} // set for a named actor
 }
 
 // Job reads the attributes of a job's event, and reports whether they are valid.
