@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
+	"github.com/entropy-fabric/entropy/internal/actorslots"
 	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/job"
 )
@@ -23,8 +25,8 @@ const (
 
 // Serve returns a [Memory] with one worker that runs the handlers as a real worker does: with
 // retries, timeouts, cancellation, results, output, artifacts and actors, but without a process
-// or a port. The worker has 16 slots, and enough CPUs and memory for any job. When the test ends,
-// Serve cancels the running handlers and waits for them.
+// or a port. The worker has 16 slots, 32 more for named actors, and enough CPUs and memory for any
+// job. When the test ends, Serve cancels the running handlers and waits for them.
 //
 //	lab := entropytest.Serve(t, Render.Handle(render))
 //	frame, err := Render.Run(t.Context(), lab, scene)
@@ -42,6 +44,7 @@ func Serve(t testing.TB, handlers ...job.Handler) job.Lab {
 	registered, err := w.service.Register(context.Background(), jobs.Registration{
 		Nonce: entropy.NewID(), KeyHash: KeyHash(serveName), BootID: "test", SpoolID: "test", Hostname: "test",
 		Version: "test", Slots: serveSlots, Handlers: slices.Sorted(maps.Keys(w.handlers)),
+		Labels:    map[string]string{actorslots.Label: strconv.Itoa(actorslots.Default)},
 		Resources: entropy.Resources{entropy.ResourceCPU: entropy.CPUs(1 << 14), jobs.ResourceMemory: entropy.Bytes(1 << 44)},
 	})
 	if err != nil {

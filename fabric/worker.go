@@ -22,6 +22,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster"
 	"github.com/entropy-fabric/entropy/cluster/enroll"
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/internal/actorslots"
 	"github.com/entropy-fabric/entropy/internal/failover/link"
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 )
@@ -52,8 +53,8 @@ type WorkerConfig struct {
 	Name   entropy.WorkerID // "" means [DefaultWorkerName]
 	Slots  int              // 0 means the number of CPUs
 	Labels map[string]string
-	// ActorSlots is the number of further slots that only named actors use, so that they answer while long jobs hold all
-	// of Slots. 0 means none.
+	// ActorSlots is the number of further slots that only the runners of named actors use, so that those answer while long
+	// jobs hold all of Slots. 0 means 32, and a negative number means none.
 	ActorSlots int
 	// Resources are offered in addition to the detected resources, and override those with the same name.
 	Resources entropy.Resources
@@ -152,7 +153,8 @@ func OpenWorker(ctx context.Context, cfg WorkerConfig) (*Worker, error) {
 	w.clients = &actorClients{conf: &cfg, servers: w.server}
 	_, elsewhere := os.Stat(filepath.Join(cfg.DataDir, "..", identity.SealKeyFile)) // by default, DataDir is inside the control plane's
 	w.node, err = worker.New(worker.Config{DataDir: filepath.Join(cfg.DataDir, workerState), BesideControl: cfg.Control != nil || elsewhere == nil,
-		Home: cfg.DataDir, Name: cfg.Name, Slots: cfg.Slots, ActorSlots: cfg.ActorSlots, Labels: cfg.Labels, Resources: cfg.Resources,
+		Home: cfg.DataDir, Name: cfg.Name, Slots: cfg.Slots, ActorSlots: max(cmp.Or(cfg.ActorSlots, actorslots.Default), 0),
+		Labels: cfg.Labels, Resources: cfg.Resources,
 		Service: service, Secrets: service, Handlers: w.clients.wrap(), Exec: !cfg.NoCommands, SupervisorCommand: cfg.SupervisorCommand,
 		ContainerRuntime: cfg.ContainerRuntime, ContainerArgs: cfg.ContainerArgs, ShowGPUs: cfg.ShowGPUs, HealthCheck: cfg.HealthCheck,
 		CacheSize: cfg.CacheSize, Allow: cfg.Allow, RunAs: cfg.RunAs, UIDRange: cfg.UIDRange, HomeSize: cfg.HomeSize, Limits: cfg.Limits, Power: cfg.Power,

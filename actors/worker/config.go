@@ -37,7 +37,7 @@ type Config struct {
 	Name entropy.WorkerID
 	// Slots is how many assignments run at once; 0 means the number of CPUs.
 	Slots int
-	// ActorSlots is the number of further slots, which only named actors use; 0 means none.
+	// ActorSlots is the number of further slots, which only runners use; 0 means none.
 	ActorSlots int
 	// Labels are matched against the requirements of jobs. They extend and override the detected labels (os, arch,
 	// and gpu if present).

@@ -109,8 +109,6 @@ type ClaimReply struct {
 	// recorded until the worker ACKs one. The ACK assigns and starts the job in one commit, or fails if the job should
 	// no longer run next. Unused entries expire after their AckTimeout, so the worker need not give them back.
 	Ahead []Assignment `json:"ahead,omitempty"`
-	// Secrets holds the values that JobSecrets would return for some of the assignments, which saves the worker that call.
-	Secrets map[core.AssignmentID]map[string][]byte `json:"secrets,omitempty"`
 }
 
 // Assignment gives one attempt of a job to a worker.

@@ -105,10 +105,9 @@ func (n *environment) variables(env []string) []string {
 	if a.Spec.Checkpoint != nil {
 		env = append(env, envCheckpointDir+"="+checkpoint.At(n.place.dir.Path()).Job())
 	}
-	if !n.item.isWake() { // a kind's interpreter starts before it is any one actor
-		env = append(env, "ENTROPY_JOB_ID="+string(a.JobID), fmt.Sprintf("ENTROPY_ATTEMPT=%d", a.Attempt))
-	}
 	return append(env,
+		"ENTROPY_JOB_ID="+string(a.JobID),
+		fmt.Sprintf("ENTROPY_ATTEMPT=%d", a.Attempt),
 		envProgress+"="+n.place.temp+"/"+progressFile,
 		envAssignment+"="+string(a.AssignmentID),
 		envSpool+"="+n.e.spool.ID(),

@@ -19,12 +19,13 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/poolcall"
+	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 )
 
 // exitGrace is how long an interpreter may take to exit after its socket has closed.
 const exitGrace = 5 * time.Second
 
-// interpreter is a process that runs the calls of one Python pool or the wakes of one kind of actor, one at a time. It is a
+// interpreter is a process that runs the calls of one Python pool, one at a time. It is a
 // run like any other, with its own workspace, account and limits, but it has no lease and is not in the spool. It belongs to
 // one call or to Engine.interpreters at a time, and its last owner calls remove.
 type interpreter struct {
@@ -48,9 +49,6 @@ func newInterpreter(e *Engine, call *StartItem) *interpreter {
 	a.AssignmentID, a.Spec.Env = id, maps.Clone(a.Spec.Env)
 	a.Spec.Inputs, _ = a.Spec.Pool.SplitInputs(a.Spec.Inputs)
 	delete(a.Spec.Env, poolcall.Variable)
-	if _, ok := a.Spec.Env[jobs.EnvToken]; ok && i.item.isWake() {
-		a.Spec.Env[jobs.EnvToken] = poolcall.IdleToken
-	}
 	e.warm.Add(1)
 	return i
 }
@@ -202,7 +200,10 @@ func (e *Engine) evictInterpreters(perSlot int) []*interpreter {
 	var running warm.Room
 	for _, r := range e.runs.Range {
 		if r := r.(*run); !r.call.returned.Load() {
-			running.Slots, running.Memory = running.Slots+1, running.Memory+r.item.reservedMemory()
+			running.Memory += r.item.reservedMemory()
+			if !runnerid.Is(r.item.Assignment.JobID) { // runners have slots of their own
+				running.Slots++
+			}
 		}
 	}
 	evicted, awaited := e.interpreters.Evict(running, perSlot)

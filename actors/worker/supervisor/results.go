@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
+	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 )
 
 // results begins the result upload of a run: it lists the artifacts and the changes that the agent then uploads.
@@ -97,13 +98,14 @@ func (s *results) listUndeclared(x *spool.Exit, prepared time.Time) {
 	var err error
 	switch {
 	case s.place.untouched:
+	case len(spec.Artifacts) == 0 && runnerid.Is(c.JobID): // named actors keep only their state
 	case spec.Cwd != "" && (!s.place.tempHome || dirid.Placement(spec) != nil): // the files stay where it wrote them
 	case discards && dirid.Placement(spec) == nil:
 	case discards && !collect.SavesCopy(spec, c):
 		x.Changes, err = true, undeclared.Discard(s.place.dir)
 	case s.place.plan.Project != "":
 		err = s.listChanges(x, s.directory.placed)
-	case len(spec.Artifacts) == 0 && spec.Named == nil: // a named actor keeps only its state
+	case len(spec.Artifacts) == 0:
 		err = s.listChanges(x, prepared)
 	}
 	if err != nil {

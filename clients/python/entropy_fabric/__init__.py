@@ -32,7 +32,7 @@ __all__ = ["Action", "ActionFailed", "Client", "Conflict", "EntropyError", "Exec
            "Actor", "Expected", "JobPool", "Message", "OutputCut", "VersionMismatch", "current", "snooze", "NamedActor", "Rejected", "Turn",
            "TurnFailed"]
 
-# Modules are imported on first use, because a kind without reuse starts Python at each wake. The other names are in errors.py.
+# Modules are imported on first use, because a fresh kind starts Python for each actor. The other names are in errors.py.
 _MODULES = {"Action": "action", "Actor": "actor", "Message": "actor", "current": "actor", "snooze": "actor", "JobArray": "array",
             "as_completed": "array", "Client": "client", "Executor": "executor", "Failure": "executor", "Stopped": "executor",
             "Task": "executor", "File": "files", "Expected": "job", "Explanation": "job", "Job": "job", "Progress": "job",

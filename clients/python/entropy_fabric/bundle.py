@@ -34,7 +34,7 @@ def add_library(spec: dict[str, Any]) -> list[Blob]:
 
 @functools.cache
 def _archive() -> bytes:
-    """Includes bytecode, so that a wake compiles nothing. Other versions of Python use the source."""
+    """Includes bytecode, so that a runner compiles nothing. Other versions of Python use the source."""
     buffer = io.BytesIO()
     with zipfile.ZipFile(buffer, "w") as archive:
         for module in ["__init__", *sorted(m.name for m in pkgutil.iter_modules([os.path.dirname(__file__)]))]:

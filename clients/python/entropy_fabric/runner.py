@@ -464,55 +464,33 @@ def variable_setter() -> Callable[[str, str], None]:
     return put
 
 
-class Supervisor:
-    """The connection to the worker's supervisor. It takes over the standard input, which is empty afterwards."""
-
-    def __init__(self) -> None:
-        self.requests, self.replies = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(0), "wb")
-        with open(os.devnull, "rb") as null:
-            os.dup2(null.fileno(), 0)
-        os.environ["ENTROPY_INTERPRETER_ID"] = os.environ["ENTROPY_ASSIGNMENT_ID"]  # the supervisor finds subprocesses by it
-        self.progress, self._cpu = os.environ["ENTROPY_PROGRESS"], (0, 0)
-        self._resource = __import__("resource")  # other jobs do not need it
-        self.setenv = variable_setter()
-        self._inherited = self._resource.getrusage(self._resource.RUSAGE_SELF).ru_maxrss  # it may be the parent's peak
-
-    def begin(self, request: dict[str, Any]) -> None:
-        """Sets the variables that identify a request's job."""
-        for name, key in (("ENTROPY_JOB_ID", "job"), ("ENTROPY_ASSIGNMENT_ID", "assignment"), ("ENTROPY_ATTEMPT", "attempt")):
-            self.setenv(name, str(request[key]))
-
-    def end(self) -> dict[str, int]:
-        """Flushes the job's output, removes its progress, and returns its usage for the reply."""
-        for stream in (sys.__stdout__, sys.__stderr__):
-            if stream and not stream.closed:
-                stream.flush()
-        if os.access(self.progress, os.F_OK):
-            os.remove(self.progress)
-        own, children = map(self._resource.getrusage, (self._resource.RUSAGE_SELF, self._resource.RUSAGE_CHILDREN))
-        before, self._cpu = self._cpu, (int((own.ru_utime + children.ru_utime) * 1e9), int((own.ru_stime + children.ru_stime) * 1e9))
-        user, system = (max(0, now - then) for now, then in zip(self._cpu, before))
-        peak = own.ru_maxrss if own.ru_maxrss > self._inherited else 0
-        return {"user": user, "system": system, "max_rss": peak * (1 if sys.platform == "darwin" else 1024)}
-
-
 class Server(Interpreter):
     """Answers the requests of the worker's supervisor."""
 
     def __init__(self) -> None:
         super().__init__()
-        self._supervisor = Supervisor()
-        self._requests, self._replies = self._supervisor.requests, self._supervisor.replies
+        self._requests, self._replies = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(0), "wb")
+        with open(os.devnull, "rb") as null:
+            os.dup2(null.fileno(), 0)
+        os.environ["ENTROPY_INTERPRETER_ID"] = os.environ["ENTROPY_ASSIGNMENT_ID"]  # the supervisor finds subprocesses by it
+        self._progress, self._cpu = os.environ["ENTROPY_PROGRESS"], (0, 0)
         self._working = WorkingFiles(os.getcwd()) if os.path.exists(os.path.basename(__file__)) else None  # a pool's own cwd stays
         # These are imported here because other jobs do not need them, and before the project can hide them.
-        self._base64, self._json = map(__import__, ("base64", "json"))
+        self._base64, self._json, self._resource = map(__import__, ("base64", "json", "resource"))
+        self._setenv = variable_setter()
+        self._inherited = self._resource.getrusage(self._resource.RUSAGE_SELF).ru_maxrss  # it may be the parent's peak
 
     def serve(self) -> None:
         """Runs calls until the supervisor closes the socket."""
         limit = int(os.environ.get("ENTROPY_POOL_CALLS", "0"))
         for count, line in enumerate(self._requests, 1):
             reply = self._call(self._json.loads(line))
-            self._reply({**reply, **self._supervisor.end(), "last": count == limit or not self.initialized})
+            for stream in (sys.__stdout__, sys.__stderr__):
+                if stream and not stream.closed:
+                    stream.flush()
+            if os.access(self._progress, os.F_OK):
+                os.remove(self._progress)
+            self._reply({**reply, **self._usage(), "last": count == limit or not self.initialized})
 
     def _initialize(self) -> None:
         super()._initialize()
@@ -520,7 +498,8 @@ class Server(Interpreter):
             self._working.written()  # the initializer's files, such as a downloaded model, are no call's results
 
     def _call(self, request: dict[str, Any]) -> dict[str, Any]:
-        self._supervisor.begin(request)
+        for name, key in (("ENTROPY_JOB_ID", "job"), ("ENTROPY_ASSIGNMENT_ID", "assignment"), ("ENTROPY_ATTEMPT", "attempt")):
+            self._setenv(name, str(request[key]))
         if "files" in request:
             self._receive(request["files"])
         with io.BytesIO(self._base64.b64decode(request["call"])) if request["call"] else open(_data_files[LARGE_CALL], "rb") as file:
@@ -533,7 +512,7 @@ class Server(Interpreter):
 
     def _receive(self, files: list[dict[str, Any]]) -> None:
         """Replaces the data files. Those that the last call had too are not sent again."""
-        paths = {file["name"]: os.path.join(os.path.dirname(self._supervisor.progress), "." + DATA + file["sha256"]) for file in files}
+        paths = {file["name"]: os.path.join(os.path.dirname(self._progress), "." + DATA + file["sha256"]) for file in files}
         for path in {*_data_files.values()} - {*paths.values()}:
             os.remove(path)
         _data_files.clear()
@@ -542,6 +521,13 @@ class Server(Interpreter):
             if not file.get("kept"):
                 with open(paths[file["name"]], "wb") as out:
                     copy(self._requests, out, file["size"])
+
+    def _usage(self) -> dict[str, int]:
+        own, children = map(self._resource.getrusage, (self._resource.RUSAGE_SELF, self._resource.RUSAGE_CHILDREN))
+        before, self._cpu = self._cpu, (int((own.ru_utime + children.ru_utime) * 1e9), int((own.ru_stime + children.ru_stime) * 1e9))
+        user, system = (max(0, now - then) for now, then in zip(self._cpu, before))
+        peak = own.ru_maxrss if own.ru_maxrss > self._inherited else 0
+        return {"user": user, "system": system, "max_rss": peak * (1 if sys.platform == "darwin" else 1024)}
 
     def _reply(self, reply: dict[str, Any]) -> None:
         """Sends a reply with the call's artifacts, and removes them."""

@@ -23,10 +23,9 @@ func IsInterpreter(id entropy.AssignmentID) bool { return strings.HasPrefix(stri
 
 // Call is what an agent tells its supervisor about a pool's call.
 type Call struct {
-	Key      string               `json:"key"`            // equal for the calls that may share an interpreter
-	Template entropy.AssignmentID `json:"template"`       // the workspace with the plan for a new interpreter
-	Worker   Room                 `json:"worker"`         // the worker's capacity
-	Wake     bool                 `json:"wake,omitempty"` // the call is the wake of a named actor
+	Key      string               `json:"key"`      // equal for the calls that may share an interpreter
+	Template entropy.AssignmentID `json:"template"` // the workspace with the plan for a new interpreter
+	Worker   Room                 `json:"worker"`   // the worker's capacity
 }
 
 // Room is an amount of capacity.
@@ -49,7 +48,6 @@ type entry[T any] struct {
 	value  T
 	key    string
 	memory int64
-	wake   bool
 	timer  *time.Timer
 }
 
@@ -60,7 +58,7 @@ func (s *Idle[T]) Empty() bool { return s.count.Load() == 0 }
 func (s *Idle[T]) Put(c *Call, value T, memory int64, expired func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	e := &entry[T]{value: value, key: c.Key, memory: memory, wake: c.Wake}
+	e := &entry[T]{value: value, key: c.Key, memory: memory}
 	e.timer = time.AfterFunc(Timeout, func() {
 		if _, ok := s.take(func(o *entry[T]) bool { return o == e }); ok {
 			expired()
@@ -95,7 +93,7 @@ func (s *Idle[T]) remove(i int) T {
 }
 
 // Evict removes the oldest interpreters until the rest fit beside the running jobs. perSlot is how many processes
-// each of the worker's slots may have, besides one for each kind of actor. Call [Idle.Exited] for each evicted one.
+// each of the worker's slots may have. Call [Idle.Exited] for each evicted one.
 // If the jobs need memory that evicted interpreters still hold, awaited lists those, including the ones from earlier calls.
 func (s *Idle[T]) Evict(running Room, perSlot int) (evicted, awaited []T) {
 	s.mu.Lock()
@@ -106,19 +104,13 @@ func (s *Idle[T]) Evict(running Room, perSlot int) (evicted, awaited []T) {
 	for _, e := range s.entries {
 		running.Memory += min(e.memory, s.worker.Memory)
 	}
-	spared := s.spared(perSlot)
-	for i := 0; i < len(s.entries); {
-		e := s.entries[i]
-		if running.Memory <= s.worker.Memory && (spared[e] || running.Slots+len(s.entries)-len(spared) <= perSlot*s.worker.Slots) {
-			i++
-			continue
-		}
-		delete(spared, e)
+	for len(s.entries) > 0 && (running.Memory > s.worker.Memory || running.Slots+len(s.entries) > perSlot*s.worker.Slots) {
+		e := s.entries[0]
 		memory := min(e.memory, s.worker.Memory)
 		running.Memory -= memory
 		s.exiting[e.value] = memory
 		s.count.Add(1)
-		evicted = append(evicted, s.remove(i))
+		evicted = append(evicted, s.remove(0))
 	}
 	for _, memory := range s.exiting {
 		running.Memory += memory
@@ -127,21 +119,6 @@ func (s *Idle[T]) Evict(running Room, perSlot int) (evicted, awaited []T) {
 		awaited = slices.Collect(maps.Keys(s.exiting))
 	}
 	return evicted, awaited
-}
-
-// maxKinds is how many kinds of actors keep an interpreter that needs no slot.
-const maxKinds = 32
-
-// spared returns the newest interpreter of each recently active kind, because any number of kinds take turns in one slot.
-// It returns none if no slot may have a process.
-func (s *Idle[T]) spared(perSlot int) map[*entry[T]]bool {
-	spared, kinds := map[*entry[T]]bool{}, map[string]bool{}
-	for _, e := range slices.Backward(s.entries) {
-		if perSlot > 0 && e.wake && !kinds[e.key] && len(kinds) < maxKinds {
-			spared[e], kinds[e.key] = true, true
-		}
-	}
-	return spared
 }
 
 // Exited releases the memory of an evicted interpreter.

@@ -54,19 +54,3 @@ func TestJobsWaitOnlyForMemory(t *testing.T) {
 		t.Error("the interpreter still counts")
 	}
 }
-
-func TestEachKindKeepsAnInterpreter(t *testing.T) {
-	var idle Idle[int]
-	for i, kind := range "abcdea" {
-		idle.Put(&Call{Key: string(kind), Wake: true, Worker: Room{1, 100}}, i, 10, func() {})
-	}
-	for _, c := range []struct {
-		running Room
-		perSlot int
-		want    []int
-	}{{Room{1, 0}, 2, nil}, {Room{1, 0}, 1, []int{0}}, {Room{1, 70}, 1, []int{1, 2}}, {Room{}, 0, []int{3, 4, 5}}} {
-		if got, _ := idle.Evict(c.running, c.perSlot); !slices.Equal(got, c.want) {
-			t.Errorf("%+v: evicted %v", c, got)
-		}
-	}
-}

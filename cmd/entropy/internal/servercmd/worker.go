@@ -26,6 +26,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/actorslots"
 	"github.com/entropy-fabric/entropy/internal/connect"
 	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 	"github.com/entropy-fabric/entropy/internal/host/awake"
@@ -66,8 +67,8 @@ type workerFlags struct {
 func (f *workerFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.name, "name", "", "worker `NAME`, unique in the cluster (default: the name it joined with, at first the hostname)")
 	s.IntVar(&f.slots, "slots", runtime.NumCPU(), "maximum number of jobs to run at once (default: the number of CPUs)")
-	s.IntVar(&f.actorSlots, "actor-slots", 0,
-		"`N` further slots that only named actors use, so that they answer on a full worker (default: 1, or 0 if --slots is given)")
+	s.IntVar(&f.actorSlots, "actor-slots", actorslots.Default,
+		"`N` further slots that only the runners of named actors use, so that those answer on a full worker; 0 means none")
 	s.StringArrayVar(&f.labels, "label", nil, "add a label `KEY=VALUE` that jobs can require (repeatable)")
 	s.StringArrayVar(&f.resources, "resource", nil,
 		"add a resource `NAME=AMOUNT` that jobs can request, in addition to the detected cpu, mem and gpu (repeatable)")
@@ -110,9 +111,6 @@ func (f *workerFlags) config(version string, logger *slog.Logger) (fabric.Worker
 	if f.actorSlots < 0 || f.actorSlots > maxSlots {
 		return none, cli.Usagef("--actor-slots must be between 0 and %d, not %d", maxSlots, f.actorSlots)
 	}
-	if !f.given.Changed("actor-slots") && !f.given.Changed("slots") { // --slots alone limits everything that the worker runs
-		f.actorSlots = 1
-	}
 	labels, err := cli.KeyValues("label", f.labels)
 	if err != nil {
 		return none, err
@@ -143,7 +141,7 @@ func (f *workerFlags) config(version string, logger *slog.Logger) (fabric.Worker
 		return none, err
 	}
 	return fabric.WorkerConfig{CacheSize: cacheSize, HomeSize: homeSize, UIDRange: f.uidRange, Name: entropy.WorkerID(f.name),
-		Slots: f.slots, ActorSlots: f.actorSlots, Labels: labels, Resources: resources, Version: version, Logger: logger,
+		Slots: f.slots, ActorSlots: cmp.Or(f.actorSlots, -1), Labels: labels, Resources: resources, Version: version, Logger: logger,
 		ContainerRuntime: f.containerRuntime, ContainerArgs: f.containerArgs,
 		HealthCheck: f.healthCheck, ShowGPUs: f.showGPUs, Allow: f.allow, RunAs: f.runAs, Limits: limits, Power: f.power}, nil
 }
