@@ -15,7 +15,8 @@ type opening struct {
 }
 
 // Rivals returns the runners that hold something for which a queued job waits, if that job could start once the runners
-// had ended. A runner is no rival of its own kind. Rivals examines only the first job of each group.
+// had ended. A runner is no rival of its own kind. Rivals examines only the first job of each group, and many groups take
+// turns over several calls.
 func (p *Planner) Rivals(now time.Time) map[entropy.JobID]lender.Rival {
 	if p.queued.n == 0 {
 		return nil
@@ -51,14 +52,35 @@ func (p *Planner) Rivals(now time.Time) map[entropy.JobID]lender.Rival {
 	return rivals
 }
 
+// maxRivalGroups limits the groups of ordinary jobs that one call to Rivals examines, because each costs a scan of the workers.
+const maxRivalGroups = 16
+
+// nextRivalGroups returns all groups of queued runners, and the other groups whose turn it is to be examined.
+func (p *Planner) nextRivalGroups() (groups []*group) {
+	var others []*group
+	for _, t := range p.order {
+		for _, g := range t.groups {
+			switch {
+			case g.jobs.Len() == 0:
+			case g.actorKind != "":
+				groups = append(groups, g)
+			default:
+				others = append(others, g)
+			}
+		}
+	}
+	for range min(len(others), maxRivalGroups) {
+		p.rivalCursor = (p.rivalCursor + 1) % len(others)
+		groups = append(groups, others[p.rivalCursor])
+	}
+	return groups
+}
+
 // blockedGroups returns the groups whose first job cannot start now, each with the workers on which the end of runners
 // could change that. hosts are the workers that have runners.
 func (p *Planner) blockedGroups(hosts []*node) map[*group][]*node {
 	blocked := make(map[*group][]*node)
-	for _, g := range p.groups {
-		if g.jobs.Len() == 0 {
-			continue
-		}
+	for _, g := range p.nextRivalGroups() {
 		now, later := p.roomy, hosts
 		if g.name.level != (level{}) || g.actorKind != "" {
 			now = p.nodes

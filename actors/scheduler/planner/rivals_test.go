@@ -74,6 +74,20 @@ func TestRivals(t *testing.T) {
 	}
 }
 
+func TestRivalsExaminesEveryGroupInTurn(t *testing.T) {
+	l := newLab(t, entropy.Policy{})
+	l.worker("w", 1, nil)
+	l.submit("x", time.Hour, runner)
+	l.wantClaim("w", 1, "x")
+	for i := range 2 * maxRivalGroups {
+		l.submit(fmt.Sprint("j", i), time.Hour, entropy.JobSpec{Handler: fmt.Sprint("absent", i)})
+	}
+	l.submit("job", time.Hour, entropy.JobSpec{})
+	if got := l.rivals() + l.rivals() + l.rivals(); !strings.Contains(got, "x") {
+		t.Error("the last group is never examined")
+	}
+}
+
 func BenchmarkRivals(b *testing.B) {
 	l := newLab(b, entropy.Policy{})
 	for i := range 100 {
