@@ -71,7 +71,7 @@ func TestObservations(t *testing.T) {
 			{9, runner, entropy.JobAssigned, `{"assignment_id":"a1","worker_id":"w"}`},
 			{20, runner, jobs.JobStarted, `{"assignment_id":"a1"}`},
 			{21, "job:1", jobs.JobTurnsCommitted, ``},
-			{22, "job:1", entropy.JobRetrying, `{"reason":"exit"}`},
+			{22, "job:1", jobs.JobRetrying, `{"reason":"exit"}`},
 			{60, "job:1", jobs.JobParked, ``},
 			{900, runner, entropy.JobSucceeded, `{"assignment_id":"a1"}`},
 			{990, "job:1", entropy.JobSucceeded, ``},
