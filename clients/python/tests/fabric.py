@@ -1,6 +1,7 @@
 """A fabric of this machine's loopback interface, for tests."""
 
 import atexit
+import contextlib
 import os
 import pathlib
 import random
@@ -17,6 +18,7 @@ if not os.environ.get("ENTROPY_TEST_INSTALLED"):  # else it is the installed pac
 
 import entropy_fabric
 
+LIBRARY = os.path.dirname(os.path.dirname(entropy_fabric.__file__))
 PROGRAM = os.environ.get("ENTROPY_TEST_PROGRAM") or shutil.which("entropy") or ""
 PATIENCE = 60 * float(os.environ.get("ENTROPY_TEST_SLOWNESS") or 1)  # seconds that end only what hangs
 
@@ -79,6 +81,18 @@ class Fabric:
     def client(self, **settings):
         """Returns a client with the token of an admin."""
         return entropy_fabric.Client(self.url, token_file=self.data / "admin.token", **settings)
+
+    def cancel_all(self, client):
+        """Ends all jobs, because a runner would outlive the cluster."""
+        while jobs := [job for job in self._all_jobs(client) if not job.info.get("finished_at")]:
+            for job in jobs:
+                with contextlib.suppress(entropy_fabric.Conflict):
+                    job.cancel()
+                job.wait(PATIENCE)
+
+    def _all_jobs(self, client):
+        """Lists the named actors first, because they start new runners."""
+        return [*(job for kind in client.kinds() for job in client.jobs(labels={"entropy.kind": kind["name"]})), *client.jobs()]
 
     def entropy(self, *args):
         """Runs the command line, and returns what it prints."""

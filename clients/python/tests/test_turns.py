@@ -1,4 +1,4 @@
-"""Named actors: the loop against a scripted control plane, and everything against a real one."""
+"""Named actors: the turns of one loan, and everything against a real control plane."""
 
 import contextlib
 import io
@@ -12,37 +12,34 @@ import time
 import unittest
 from unittest import mock
 
-from fabric import PATIENCE, Fabric
+from fabric import LIBRARY, PATIENCE, Fabric
 
 import entropy_fabric as ef
+from entropy_fabric.loan import Behavior, Loan
 from entropy_fabric.turn_loop import TurnLoop
 
-LIBRARY = os.path.dirname(os.path.dirname(ef.__file__))
+
+def run(function, initial, *messages, stored=None):
+    """Returns the commit of a loan with the given messages, or else with one, and what its turns wrote to standard error."""
+    lent = {"id": "loan", "job_id": "job", "name": "a", **({} if stored is None else {"state": stored}),
+            "messages": [{"number": n, "id": str(n), **message} for n, message in enumerate(messages or [{}], 1)]}
+    with mock.patch("entropy_fabric.loan.COMMIT_INTERVAL", PATIENCE), mock.patch.object(TurnLoop, "running", True):
+        with contextlib.redirect_stderr(io.StringIO()) as output:
+            loan = Loan(Behavior(None, function, initial), "kind", lent)
+            loan.run()
+    return loan.commit()["commit"], output.getvalue()
 
 
-class Scripted:
-    """Runs an actor that counts three messages, and calls a function in its second turn."""
+def counted(second, **message):
+    """Returns the commit of an actor that counts three messages from 10, and calls a function in its second turn."""
 
-    def __init__(self, second, lenient=False, **message):
-        self.messages = [{"number": n, "id": str(n), **(message if n == 2 else {})} for n in (1, 2, 3)]
-        self.commits, self.error = [], None
+    def count(turn, state, _):
+        state["n"] += 1
+        if turn.id == "2":
+            second(turn, state)
+        return state
 
-        def count(turn, state, _):
-            state["n"] += 1
-            if turn.id == "2":
-                second(turn, state)
-            return state
-
-        with mock.patch("entropy_fabric.turn_loop.COMMIT_INTERVAL", PATIENCE), contextlib.redirect_stderr(io.StringIO()):
-            try:
-                TurnLoop(self, count, {"n": 0}, lenient).run("job")
-            except Exception as e:
-                self.error = e
-
-    def call(self, method, path, commit, wait):
-        self.commits.append(commit)
-        self.messages = self.messages[len(commit.get("turns", ())):]
-        return {"actor": {"name": "a"}, "state": {"n": 10}, "messages": self.messages}
+    return run(count, {"n": 0}, {}, message, {}, stored={"n": 10})[0]
 
 
 def reject(turn, state):
@@ -50,7 +47,7 @@ def reject(turn, state):
     raise ef.Rejected("no")
 
 
-class Loop(unittest.TestCase):
+class Turns(unittest.TestCase):
     def test_a_failed_turn_leaves_nothing(self):
         for want, second in {
             "ZeroDivisionError": lambda t, s: (t.send("kind", "b", 1), 1 / 0),
@@ -64,51 +61,30 @@ class Loop(unittest.TestCase):
             "use turn.send": lambda t, s: ef.NamedActor(None, "kind", "b", None).send(1),
         }.items():
             with self.subTest(want):
-                run = Scripted(second)
-                self.assertIsNotNone(run.error)
-                self.assertIn(want, run.commits[1].pop("error"))
-                self.assertEqual(run.commits[1:], [{"turns": [{"number": 1, "effects": [], "reply": {"n": 11}}], "state": {"n": 11}}])
+                commit = counted(second)
+                self.assertRegex(commit.pop("error"), "^message 2: .*" + re.escape(want))
+                self.assertEqual(commit, {"turns": [{"number": 1, "effects": [], "reply": {"n": 11}}], "state": {"n": 11}})
 
     def test_a_rejected_turn_leaves_nothing(self):
-        commit = Scripted(reject).commits[1]
+        commit = counted(reject)
         self.assertEqual((commit["turns"][1], commit["state"]), ({"number": 2, "reject": "no"}, {"n": 12}))
 
-    def test_serve_rejects_only_an_ask_that_raises(self) -> None:
-        def second(turn: ef.Turn, _: object) -> None:
-            turn.send("kind", "b", 1)
-            raise ValueError("no")
+    def test_a_state_gains_initial_keys_unless_it_has_unknown_ones(self) -> None:
+        for initial, want in ({"n": 0, "new": []}, {"n": 10, "new": []}), ({"renamed": 0, "new": 0}, {"n": 10}), ([], {"n": 10}):
+            with self.subTest(initial):
+                commit, _ = run(lambda t, s, m: s, initial, stored={"n": 10})
+                self.assertEqual((commit["turns"][0]["reply"], commit.get("state", {"n": 10})), (want, want))
 
-        commit = Scripted(second, lenient=True, asked=True).commits[1]
-        self.assertEqual((commit["turns"][1], commit["state"]), ({"number": 2, "reject": "ValueError: no"}, {"n": 12}))
-        for run in Scripted(second, lenient=True), Scripted(second, asked=True):
-            self.assertIsInstance(run.error, ValueError)
-            self.assertEqual((len(run.commits[1]["turns"]), run.commits[1]["error"]), (1, "message 2: ValueError: no"))
-
-    def test_serve_adds_initial_keys_unless_the_state_has_unknown_ones(self) -> None:
-        for lenient, initial, want in [
-            (True, {"n": 0, "new": []}, {"n": 10, "new": []}),
-            (True, {"renamed": 0, "new": 0}, {"n": 10}),
-            (True, [], {"n": 10}),
-            (False, {"n": 0, "new": 0}, {"n": 10}),
-        ]:
-            with self.subTest(initial=initial, lenient=lenient):
-                run = Scripted(reject)
-                run.messages = [{"number": 4, "id": "4"}]
-                TurnLoop(run, lambda t, s, m: s, initial, lenient).run("job")
-                self.assertEqual((run.commits[-1]["turns"][0]["reply"], run.commits[-1].get("state", {"n": 10})), (want, want))
-
-    def test_serve_explains_a_renamed_key(self) -> None:
-        run = Scripted(reject)
-        run.messages = [{"number": 4, "id": "4"}]
-        self.assertRaises(KeyError, TurnLoop(run, lambda t, s, m: s["renamed"], {"renamed": 0}, True).run, "job")
-        self.assertIn("others that the initial state lacks", run.commits[-1]["error"])
+    def test_only_a_renamed_key_gets_advice(self) -> None:
+        for key, want in ("renamed", "others that the initial state lacks"), ("typo", "KeyError: 'typo'$"):
+            self.assertRegex(run(lambda t, s, m: s[m], {"renamed": 0}, {"body": key}, stored={"n": 10})[0]["error"], want)
 
     def test_a_notice_must_be_read(self):
-        self.assertIn("did not read turn.ended", Scripted(reject, ended={"id": "c", "state": "failed"}).commits[1]["error"])
+        self.assertIn("did not read turn.ended", counted(reject, ended={"id": "c", "state": "failed"})["error"])
 
     def test_a_returned_send_names_its_kind(self):
         returned = {"to": {"kind": "crat", "name": "b"}, "body": 1, "reason": "no"}
-        self.assertIn("kind 'crat'", Scripted(reject, returned=returned).commits[1]["error"])
+        self.assertIn("kind 'crat'", counted(reject, returned=returned)["error"])
 
     def test_a_function_that_would_lose_its_work_is_refused(self):
         for source, want in {
@@ -123,12 +99,9 @@ class Loop(unittest.TestCase):
             "def f(*args): x = 1": "^$",
         }.items():
             with self.subTest(source):
-                names, run = {}, Scripted(reject)
+                names = {}
                 exec(source, names)
-                run.messages = [{"number": 4, "id": "4"}]
-                with contextlib.suppress(TypeError):
-                    TurnLoop(run, names["f"], {}).run("job")
-                self.assertRegex(run.commits[-1].get("error", ""), want)
+                self.assertRegex(run(names["f"], {})[0].get("error", ""), want)
 
     def test_a_returned_state_warns_once(self):
         for initial, expression, reply, warnings in [
@@ -141,36 +114,25 @@ class Loop(unittest.TestCase):
             ({"n": 0}, "s.update(n=s['n'] + 1) or {'n': 9}", {"n": 9}, 0),
             ({"n": 0}, "t.finish() or {'n': 9}", {"n": 9}, 0),
         ]:
-            with self.subTest(expression), contextlib.redirect_stderr(io.StringIO()) as output:
-                transport = mock.Mock()
-                transport.call.side_effect = [*({"actor": {"name": "a"}, "messages": [{"number": n, "id": str(n)}]} for n in (1, 2)), {}]
-                TurnLoop(transport, eval(f"lambda t, s, m: {expression}"), initial).run("job")
-                self.assertEqual([call.args[2]["turns"][0]["reply"] for call in transport.call.call_args_list[1:]], [reply] * 2)
-                self.assertEqual(output.getvalue().count("is not saved"), warnings)
+            with self.subTest(expression):
+                commit, output = run(eval(f"lambda t, s, m: {expression}"), initial, {}, {})
+                self.assertEqual((commit["turns"][0]["reply"], output.count("is not saved")), (reply, warnings))
 
     def test_errors_quote_no_data(self):
         returned = {"to": {"kind": "k", "name": "b"}, "body": "private", "reason": "no"}
-        for run in Scripted(reject, returned=returned), Scripted(lambda t, s: s.update(private=(1,))):
-            self.assertNotIn("private", run.commits[1]["error"])
-
-    def test_a_key_that_is_newer_than_the_actor_gets_advice(self) -> None:
-        advice = r"KeyError: 'new'; .*state.setdefault\('new', ...\)$"
-        for key, want in ("new", advice), ("typo", "KeyError: 'typo'$"), ("n", "KeyError: 'n'$"):
-            with self.subTest(key):
-                run = Scripted(reject)
-                run.messages = [{"number": 4, "id": "4", "body": key}]
-                self.assertRaises(KeyError, TurnLoop(run, lambda t, s, m: {}[m], {"n": 0, "new": 0}).run, "job")
-                self.assertRegex(run.commits[-1]["error"], want)
+        for commit in counted(reject, returned=returned), counted(lambda t, s: s.update(private=(1,))):
+            self.assertNotIn("private", commit["error"])
 
     def test_an_object_in_a_message_gets_advice(self) -> None:
-        self.assertIn("dataclasses.asdict", Scripted(lambda t, s: t.send("kind", "b", object())).commits[1]["error"])
+        self.assertIn("dataclasses.asdict", counted(lambda t, s: t.send("kind", "b", object()))["error"])
 
     def test_a_send_copies_its_body(self):
-        commit = Scripted(lambda t, s: (t.send("kind", "b", s), s.update(n=0))).commits[1]
+        commit = counted(lambda t, s: (t.send("kind", "b", s), s.update(n=0)))
         self.assertEqual(commit["turns"][1]["effects"][0]["body"], {"n": 12})
 
-    def test_finish_starts_over(self):
-        self.assertEqual([c.get("state") for c in Scripted(lambda t, s: t.finish()).commits], [None, None, {"n": 1}])
+    def test_finish_ends_the_loan(self):
+        commit = counted(lambda t, s: t.finish())
+        self.assertEqual((len(commit["turns"]), commit.keys()), (2, {"turns"}))
 
     def test_the_unit_test_of_the_guide_passes(self) -> None:
         page = (pathlib.Path(__file__).parents[3] / "docs/jobs/actors.md").read_text(encoding="utf-8")
@@ -180,7 +142,7 @@ class Loop(unittest.TestCase):
             subprocess.check_call([sys.executable, "-Bc", test + "test_payment()"], cwd=directory,
                                   env={**os.environ, "PYTHONPATH": LIBRARY})
 
-    def test_a_wake_imports_little(self):
+    def test_a_runner_imports_little(self):
         program = "import sys; from entropy_fabric import current, Rejected, Turn; print(*sys.modules); from entropy_fabric import *"
         loaded = subprocess.check_output([sys.executable, "-SBc", program], cwd=LIBRARY, text=True).split()
         self.assertEqual({"entropy_fabric.client", "entropy_fabric.job", "concurrent.futures"} & set(loaded), set())
@@ -211,7 +173,7 @@ def diary(turn, seen, m):
         seen.append(m)
     return sorted(seen) or None
 
-ef.current().turns(diary, [])
+ef.current().serve(diary, [])
 """
 
 SHOP = """
@@ -225,7 +187,7 @@ def shop(turn, outputs, m):
         turn.start(["ls", "-A"], project=None)
     return sorted(outputs)
 
-ef.current().turns(shop, [])
+ef.current().serve(shop, [])
 """
 
 
@@ -237,10 +199,7 @@ class Cluster(unittest.TestCase):
         cls.client = lab.client()
 
     def tearDown(self):
-        for job in self.client.jobs():  # an actor that is awake would outlive the cluster
-            with contextlib.suppress(ef.Conflict):
-                job.cancel()
-            job.wait(PATIENCE)
+        self.lab.cancel_all(self.client)
 
     def define(self, kind, bug=""):
         self.client.define(kind, [sys.executable, "-Bc", DIARY], env={"PYTHONPATH": LIBRARY, "BUG": bug}, retry={"max_attempts": 1})
@@ -301,20 +260,14 @@ class Cluster(unittest.TestCase):
         warning.assert_called_once()
         self.assertIn("No module named 'forgotten'", warning.call_args.args[-1])
 
-    def test_the_log_has_what_a_crashed_turn_printed(self) -> None:
-        program = "import os, entropy_fabric as ef; ef.current().turns(lambda t, s, m: (print(m), os._exit(1)), {})"
-        self.client.define("crash", [sys.executable, "-c", program], retry={"max_attempts": 1, "backoff": "1h", "backoff_cap": "1h"})
-        actor = self.client.actor("crash", "a")
-        actor.send("last words")
-        self.assertEqual(next(actor.job().logs(follow=True)), "last words\n")
-
     def test_the_life_of_a_kind(self):
         self.define("short", bug="yes")
         actor, end, error = self.client.actor("short", "a"), time.monotonic() + PATIENCE, ""
-        while "stays in its mailbox (the actor is held: message 1: AssertionError: a bug)" not in error:
+        actor.send("once", key="k")
+        while "stays in its mailbox: it is held: message 1: AssertionError: a bug" not in error:
             self.assertLess(time.monotonic(), end, error)
             with self.assertRaises(TimeoutError) as late:
-                actor.ask("once", "100ms", key="k")
+                actor.ask("", "100ms", key="behind")
             error = str(late.exception)
         self.assertRaises(ef.Conflict, self.client.delete_kind, "short")
         self.define("short")
