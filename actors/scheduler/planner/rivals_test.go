@@ -28,6 +28,9 @@ func TestRivals(t *testing.T) {
 	tenant := func(p service.TenantPolicy) entropy.Policy {
 		return entropy.Policy{Tenants: map[string]service.TenantPolicy{jobs.DefaultTenant: p}}
 	}
+	queue := func(p service.QueuePolicy) entropy.Policy {
+		return entropy.Policy{Queues: map[string]service.QueuePolicy{jobs.DefaultQueue: p}}
+	}
 	mem := func(n entropy.Amount) entropy.Resources { return entropy.Resources{"mem": n} }
 	for name, c := range map[string]struct {
 		queued entropy.JobSpec
@@ -49,8 +52,8 @@ func TestRivals(t *testing.T) {
 		"tenant's limit":  {policy: tenant(service.TenantPolicy{MaxRunning: 4}), spare: true, want: "gpu mem plain"},
 		"a job's quota":   {policy: tenant(service.TenantPolicy{MaxRunning: 1}), spare: true},
 		"tenant's GPUs":   {queued: entropy.JobSpec{Resources: gpus(1)}, policy: tenant(service.TenantPolicy{MaxGPUs: entropy.Unit}), want: "gpu plain"},
-		"queue's limit":   {policy: entropy.Policy{Queues: map[string]service.QueuePolicy{jobs.DefaultQueue: {MaxRunning: 4}}}, spare: true, want: "gpu mem plain"},
-		"a paused queue":  {policy: entropy.Policy{Queues: map[string]service.QueuePolicy{jobs.DefaultQueue: {Paused: true}}}},
+		"queue's limit":   {policy: queue(service.QueuePolicy{MaxRunning: 4}), spare: true, want: "gpu mem plain"},
+		"a paused queue":  {policy: queue(service.QueuePolicy{Paused: true})},
 		"a priority gate": {policy: entropy.Policy{Gates: []service.Gate{{Slots: 1, Priority: 5}}}, spare: true, want: "plain"},
 	} {
 		l := newLab(t, entropy.Policy{})

@@ -45,7 +45,6 @@ type workerFlags struct {
 	labels []string
 
 	actorSlots int
-	given      *pflag.FlagSet
 
 	resources []string
 	cacheSize string
@@ -95,7 +94,7 @@ func (f *workerFlags) register(s *pflag.FlagSet) {
 	s.BoolVar(&f.power.Battery, "battery", false, "evacuate the worker while this laptop runs on its battery")
 	cli.DurationVar(s, &f.power.Delay, "power-delay", power.DefaultDelay, "`TIME` that a loss or return of power must last before the worker acts on it")
 	s.BoolVar(&f.allowSleep, "allow-sleep", false, "let this machine go to sleep while it runs jobs")
-	s.Lookup("slots").DefValue, f.given = "0", s
+	s.Lookup("slots").DefValue = "0"
 	cli.HideDefault(s, "run-as")
 }
 
