@@ -37,8 +37,8 @@ const (
 	CodeUnavailable  = core.CodeUnavailable
 	CodeUnknown      = core.CodeUnknown
 	CodeDiskFull     = core.CodeDiskFull
-	CodeTurnFailed   = core.CodeTurnFailed
 	CodeStale        = core.CodeStale
+	CodeTurnFailed   = core.CodeTurnFailed
 )
 
 // Error is an error that can cross process boundaries. It has a machine-readable code, a human-readable message,

@@ -31,7 +31,7 @@ func inKindLab(t *testing.T, f func(l kindLab)) {
 }
 
 func (l kindLab) deploy(command string) error {
-	return l.sys.DefineKind(l.ctx, "account", entropy.JobSpec{Command: []string{command}, Retry: entropy.RetryPolicy{Backoff: entropy.Duration(time.Hour)}})
+	return l.sys.DefineKind(l.ctx, "account", entropy.JobSpec{Command: []string{command}})
 }
 
 func (l kindLab) account(name string) entropy.JobID {
@@ -98,46 +98,6 @@ func TestKindAloneMakesNamedActors(t *testing.T) {
 		l.expect("", l.sys.DeleteKind(l.ctx, "", "account")) // the plain job has lost the label
 		plain.Retry.NoRetry, plain.NotAfter = true, new(time.Now())
 		l.expect("retry.no_retry, not_after", l.sys.DefineKind(l.ctx, "account", plain))
-	})
-}
-
-func TestKindDeployRestartsRetryingActors(t *testing.T) {
-	inKindLab(t, func(l kindLab) {
-		id, w := l.account("ann"), l.worker("w1")
-		w.register()
-		w.complete(w.run(), jobs.OutcomeFailed)
-		before := l.journal.Position()
-		if l.expect("", l.deploy("v1")); l.journal.Position() != before {
-			l.t.Error("an identical definition was recorded")
-		}
-		l.want(id, entropy.Retrying)
-		for i := range 300 {
-			l.expect("", l.deploy(fmt.Sprint("fix", i)))
-		}
-		if got := w.claim(1); len(got) != 1 || got[0].Spec.Command[0] != "fix299" {
-			l.t.Errorf("the worker got %+v", got)
-		}
-	})
-}
-
-func TestKindDeployIsCompleted(t *testing.T) {
-	inKindLab(t, func(l kindLab) {
-		id := l.account("ann")
-		for command, recovers := range map[string]func(){"crash": l.crash, "error": func() { l.journal.set(nil) }} {
-			l.journal.set(func(ch core.Change) error {
-				if strings.HasPrefix(ch.Entity, entropy.KindJob) {
-					return entropy.Errorf(entropy.CodeUnavailable, "no room")
-				}
-				return nil
-			})
-			l.expect("has not reached all", l.deploy(command))
-			l.pass(time.Second)
-			recovers()
-			l.pass(time.Minute)
-			if list, _ := l.sys.Kinds(l.ctx, ""); l.job(id).Spec.Command[0] != command || list[0].Deploying {
-				l.t.Errorf("after the %s, the actor runs %s, and the kinds are %+v", command, l.job(id).Spec.Command, list)
-			}
-		}
 	})
 }
 

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -21,31 +23,32 @@ type relayState struct {
 	Sent, Got map[string]int // by peer
 }
 
-// relayAttempt is a running attempt of such an actor.
-type relayAttempt struct {
+// relayRunner is a running runner of such actors.
+type relayRunner struct {
 	entropy.Held
-	state  relayState
-	commit jobs.TurnCommit // repeated until it is answered
+	call jobs.LoanRequest // repeated until it is answered
 }
 
 // relayRun drives relays, their callers and the faults from one seed.
 type relayRun struct {
 	*lab
-	rand     *rand.Rand
-	worker   *node
-	attempts []*relayAttempt
-	open     [][3]string               // the actor, peer and key of each call without a reply
-	want     map[string]map[string]int // calls, by actor and peer
-	replies  map[string]bool
+	rand    *rand.Rand
+	worker  *node
+	runners []*relayRunner
+	open    [][3]string               // the actor, peer and key of each call without a reply
+	want    map[string]map[string]int // calls, by actor and peer
+	replies map[string]bool
+	calm    bool // turns no longer fail
 }
 
 // Each message takes effect exactly once and in order, although appends fail or have unknown outcomes, answers are lost,
-// attempts die and the control plane restarts.
+// runners die or stall, actors are lent twice, turns fail, and the control plane restarts.
 func TestTurnsUnderFaults(t *testing.T) {
 	for seed := range uint64(testenv.Count(4, 200)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inTurnLab(t, 4, func(l *lab, w *node) {
-				r := &relayRun{lab: l, worker: w, rand: rand.New(rand.NewPCG(seed, 1)), replies: map[string]bool{},
+			inTurnLab(t, 4, func(l *turnLab) {
+				w := l.w
+				r := &relayRun{lab: l.lab, worker: w, rand: rand.New(rand.NewPCG(seed, 1)), replies: map[string]bool{},
 					want: map[string]map[string]int{"0": {}, "1": {}, "2": {}, "3": {}}}
 				for step := range 40 {
 					for i := range r.rand.IntN(5) {
@@ -57,9 +60,11 @@ func TestTurnsUnderFaults(t *testing.T) {
 					r.step()
 				}
 				w.restartControl()
-				l.pass(10 * time.Minute)
-				for range 120 {
-					r.step()
+				r.calm = true
+				for i := range 150 {
+					if r.step(); i%30 == 0 {
+						l.pass(10 * time.Minute) // for backoffs and stalled deliveries
+					}
 				}
 				r.check()
 			})
@@ -80,9 +85,9 @@ func (r *relayRun) injectFault() {
 	if r.rand.IntN(4) == 0 {
 		r.worker.restartControl()
 	}
-	if len(r.attempts) > 0 && r.rand.IntN(5) == 0 {
-		r.worker.complete(r.attempts[0].Held, jobs.OutcomeFailed)
-		r.attempts = r.attempts[1:]
+	if len(r.runners) > 0 && r.rand.IntN(5) == 0 {
+		r.worker.complete(r.runners[0].Held, jobs.OutcomeFailed)
+		r.runners = r.runners[1:]
 	}
 	r.journal.mu.Lock()
 	defer r.journal.mu.Unlock()
@@ -95,9 +100,9 @@ func (r *relayRun) step() {
 	for _, a := range r.worker.claim(4) {
 		h := entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID}
 		r.wantCode(r.worker.ack(h), "")
-		r.attempts = append(r.attempts, &relayAttempt{Held: h, state: relayState{Sent: map[string]int{}, Got: map[string]int{}}})
+		r.runners = append(r.runners, &relayRunner{Held: h, call: jobs.LoanRequest{Want: 1}})
 	}
-	r.attempts = slices.DeleteFunc(r.attempts, r.advance)
+	r.runners = slices.DeleteFunc(r.runners, r.advance)
 	r.open = slices.DeleteFunc(r.open, func(call [3]string) bool {
 		receipt, err := r.askNamed(call[0], call[1], call[2], time.Millisecond)
 		if err != nil || receipt.Reply == nil {
@@ -108,33 +113,62 @@ func (r *relayRun) step() {
 	})
 }
 
-// advance sends an attempt's commit and runs the next turns. It reports whether the attempt has ended.
-func (r *relayRun) advance(a *relayAttempt) bool {
-	batch, err := r.tryTurns(a.Held, a.commit)
-	switch {
+// advance makes a runner's call and runs the turns of its loans. It reports whether the runner has ended.
+func (r *relayRun) advance(x *relayRunner) bool {
+	if r.rand.IntN(4) == 0 { // it stalls, so another gets its loans
+		r.pass(1100 * time.Millisecond)
+		return false
+	}
+	var waiting sync.WaitGroup // a caller who may be told of a failed turn
+	if len(r.open) > 0 {
+		call := r.open[r.rand.IntN(len(r.open))]
+		waiting.Go(func() { _, _ = r.askNamed(call[0], call[1], call[2], 30*time.Millisecond) })
+		synctest.Wait()
+	}
+	reply, err := r.exchange(x.Held, x.call)
+	switch waiting.Wait(); {
 	case err != nil || r.rand.IntN(6) == 0:
 		return false
-	case len(batch.Messages) == 0:
-		r.worker.complete(a.Held, jobs.OutcomeSucceeded)
+	case reply.End:
+		r.worker.complete(x.Held, jobs.OutcomeSucceeded)
 		return true
-	case batch.State != nil:
-		r.wantCode(json.Unmarshal(batch.State, &a.state), "")
 	}
-	a.commit = jobs.TurnCommit{}
-	for _, m := range batch.Messages[:1+r.rand.IntN(len(batch.Messages))] {
+	x.call = jobs.LoanRequest{Number: x.call.Number + 1, Want: 1 + r.rand.IntN(4), Queues: true}
+	for i := range reply.Loans {
+		x.call.Commits = append(x.call.Commits, jobs.LoanCommit{Loan: reply.Loans[i].ID, Commit: r.relay(&reply.Loans[i])})
+	}
+	return false
+}
+
+// relay runs the turns for some of a loan's messages.
+func (r *relayRun) relay(loan *jobs.Loan) (c jobs.TurnCommit) {
+	state := relayState{Sent: map[string]int{}, Got: map[string]int{}}
+	if loan.State != nil {
+		r.wantCode(json.Unmarshal(loan.State, &state), "")
+	}
+	n := r.rand.IntN(len(loan.Messages) + 1)
+	if r.calm {
+		n = len(loan.Messages)
+	} else if n < len(loan.Messages) && r.rand.IntN(3) == 0 {
+		c.Error = "injected"
+	}
+	for _, m := range loan.Messages[:n] {
 		turn, body := jobs.TurnResult{Number: m.Number}, string(m.Body)
 		if peer := m.From.Name; peer == "" {
-			a.state.Calls++
-			a.state.Sent[body]++
-			turn.Reply, turn.Effects = fmt.Append(nil, a.state.Calls), []jobs.TurnEffect{sendTo(body, fmt.Sprint(a.state.Sent[body]))}
-		} else if a.state.Got[peer]++; body != fmt.Sprint(a.state.Got[peer]) {
-			r.t.Fatalf("got message %s of actor %s, want %d", body, peer, a.state.Got[peer])
+			state.Calls++
+			state.Sent[body]++
+			turn.Reply, turn.Effects = fmt.Append(nil, state.Calls), []jobs.TurnEffect{sendTo(body, fmt.Sprint(state.Sent[body]))}
+		} else if state.Got[peer]++; body != fmt.Sprint(state.Got[peer]) {
+			r.t.Fatalf("got message %s of actor %s, want %d", body, peer, state.Got[peer])
 		}
-		a.commit.Turns = append(a.commit.Turns, turn)
+		c.Turns = append(c.Turns, turn)
 	}
-	a.commit.State, err = json.Marshal(a.state)
-	r.wantCode(err, "")
-	return false
+	if n > 0 {
+		var err error
+		c.State, err = json.Marshal(state)
+		r.wantCode(err, "")
+	}
+	return c
 }
 
 func (r *relayRun) check() {

@@ -19,32 +19,19 @@ func lastTurn(number uint64, effects ...jobs.TurnEffect) jobs.TurnCommit {
 	return jobs.TurnCommit{Turns: []jobs.TurnResult{{Number: number, Effects: effects, Finish: []byte("9")}}}
 }
 
-func TestTurnBatchMarksAsks(t *testing.T) {
-	inTurnLab(t, 1, func(l *lab, w *node) {
-		l.tellNamed("a", "1")
-		_, err := l.askNamed("a", "2", "", time.Millisecond)
-		l.wantCode(err, "")
-		w.restartControl()
-		if b := l.turns(w.run(), jobs.TurnCommit{}, "1:1 2:2"); b.Messages[0].Asked || !b.Messages[1].Asked || b.Tenant != jobs.DefaultTenant {
-			t.Errorf("batch %+v", b)
-		}
-	})
-}
-
 // A send to a new actor waits for the tenant's quota, and its finished sender succeeds only after the delivery.
 func TestTurnSendWaitsForQuota(t *testing.T) {
 	for _, limit := range []service.TenantPolicy{{MaxQueued: 1}, {MaxStorage: entropy.Bytes(1)}} {
-		inTurnLab(t, 1, func(l *lab, w *node) {
+		inTurnLab(t, 1, func(l *turnLab) {
 			l.submit(entropy.JobSpec{})
-			h := w.run()
-			_, err := l.sys.AppendLog(w.ctx, jobs.LogUpload{JobID: h.JobID, AssignmentID: h.AssignmentID, Stream: "stdout"}, []byte("output"))
+			h := l.w.run()
+			_, err := l.sys.AppendLog(l.w.ctx, jobs.LogUpload{JobID: h.JobID, AssignmentID: h.AssignmentID, Stream: "stdout"}, []byte("output"))
 			l.wantCode(err, "")
-			w.complete(h, jobs.OutcomeSucceeded)
-			id, h := l.tellNamed("a", "1"), w.run()
+			l.w.complete(h, jobs.OutcomeSucceeded)
+			id := l.tellNamed("a", "1")
 			l.submit(entropy.JobSpec{Require: map[string]string{"no": "worker"}})
 			l.limit(jobs.DefaultTenant, limit)
-			l.turns(h, lastTurn(1, sendTo("b", "2")), "")
-			w.complete(h, jobs.OutcomeSucceeded)
+			l.turns("a", lastTurn(1, sendTo("b", "2")), "")
 			l.pass(time.Minute)
 			status, err := l.sys.Status(context.Background())
 			if l.want(id, entropy.Scheduled); !strings.Contains(fmt.Sprint(status.Alarms), "wait for delivery") {
@@ -52,30 +39,21 @@ func TestTurnSendWaitsForQuota(t *testing.T) {
 			}
 			l.limit(jobs.DefaultTenant, service.TenantPolicy{MaxQueued: 10})
 			l.pass(time.Minute)
-			for range 2 {
-				if h = w.run(); h.JobID == id {
-					l.turns(h, jobs.TurnCommit{}, "")
-				} else {
-					l.turns(h, jobs.TurnCommit{}, "1:2")
-					l.turns(h, oneTurn(1), "")
-				}
-				w.complete(h, jobs.OutcomeSucceeded)
-			}
+			l.next("b", "1:2")
 			l.want(id, entropy.Succeeded)
 		})
 	}
 }
 
 func TestTurnThatFinishesLearnsOfARefusedChild(t *testing.T) {
-	inTurnLab(t, 2, func(l *lab, w *node) {
+	inTurnLab(t, 2, func(l *turnLab) {
 		l.tellNamed("a", "1")
-		h, spec := w.run(), &entropy.JobSpec{Command: []string{"true"}}
-		last := lastTurn(1, jobs.TurnEffect{Start: "bad", Spec: new(entropy.JobSpec)}, jobs.TurnEffect{Start: "good", Spec: spec})
+		spec := &entropy.JobSpec{Command: []string{"true"}}
 		l.failEvents(jobs.JobEffectsDelivered)
-		l.turns(h, last, "")
-		w.complete(w.run(), jobs.OutcomeSucceeded)
-		w.restartControl()
-		l.turns(h, last, "2:bad-failed")
+		l.turns("a", lastTurn(1, jobs.TurnEffect{Start: "bad", Spec: new(entropy.JobSpec)}, jobs.TurnEffect{Start: "good", Spec: spec}), "")
+		l.w.complete(l.w.run(), jobs.OutcomeSucceeded)
+		l.w.restartControl()
+		l.next("a", "2:bad-failed")
 	})
 }
 
@@ -85,22 +63,19 @@ func TestTurnLimitsClearByThemselves(t *testing.T) {
 		timers = append(timers, jobs.TurnEffect{Timer: fmt.Sprint(i), Body: []byte("1"), Delay: entropy.Duration(time.Second)})
 	}
 	for _, effects := range [][]jobs.TurnEffect{timers, slices.Repeat([]jobs.TurnEffect{{Cancel: "child"}}, 10_001)} {
-		inTurnLab(t, 1, func(l *lab, w *node) {
+		inTurnLab(t, 1, func(l *turnLab) {
 			l.tellNamed("a", "1", "2", "3")
-			h := w.run()
 			l.failEvents(jobs.JobEffectsDelivered)
-			l.turns(h, oneTurn(1, effects[1:]...), "2:2 3:3")
-			_, err := l.tryTurns(h, oneTurn(2, effects[0]))
-			l.wantCode(err, entropy.CodeTooLarge)
-			w.complete(h, jobs.OutcomeFailed)
+			l.turns("a", oneTurn(1, effects[1:]...), "2:2 3:3")
+			l.turns("a", oneTurn(2, effects[0]), "")
 			l.journal.set(func(c core.Change) error { // one round of deliveries is enough
-				if j, ok := c.State.(*entropy.Job); ok && len(j.Actor.Turns.Outbox) > 0 && len(j.Actor.Turns.Outbox) < 9900 {
+				if j, ok := c.State.(*entropy.Job); ok && len(j.ActorRecord().TurnRecord().Outbox) > 0 && len(j.Actor.Turns.Outbox) < 9900 {
 					return entropy.Errorf(entropy.CodeDiskFull, "full")
 				}
 				return nil
 			})
 			l.pass(5 * time.Second)
-			l.turns(w.run(), oneTurn(2, effects[0]), "3:3")
+			l.turns("a", oneTurn(2, effects[0]), "3:3")
 		})
 	}
 }
@@ -115,21 +90,21 @@ func (m repairedMemory) JobEvents(ctx context.Context, id entropy.JobID, first, 
 
 func TestTurnOutboxOutlivesALostCommit(t *testing.T) {
 	for _, canceled := range []bool{false, true} {
-		inTurnLab(t, 1, func(l *lab, w *node) {
-			id, h := l.tellNamed("a", "1"), w.run()
+		inTurnLab(t, 1, func(l *turnLab) {
+			id := l.tellNamed("a", "1")
+			l.borrow()
 			l.failEvents(entropy.JobSubmitted)
 			first := oneTurn(1, sendTo("b", "2"), jobs.TurnEffect{Start: "c", Spec: &entropy.JobSpec{Command: []string{"true"}}}, jobs.TurnEffect{Cancel: "c"})
-			l.turns(h, first, "")
-			if w.complete(h, jobs.OutcomeSucceeded); canceled {
+			if l.turns("a", first, ""); canceled {
 				l.cancel(id)
 			}
 			l.configure = func(c *actors.Config) { c.Journal = repairedMemory{l.journal} }
-			w.restartControl()
-			if l.pass(time.Second); l.job(id).Actor.Unsettled(canceled) {
+			l.w.restartControl()
+			if l.pass(time.Second); len(l.job(id).Actor.Turns.Outbox)+len(l.job(id).Actor.Turns.Children) > 0 {
 				t.Errorf("record %+v", l.job(id).Actor.Turns)
 			}
 			if !canceled {
-				l.turns(w.run(), jobs.TurnCommit{}, "2:returned-null 3:c-failed")
+				l.next("a", "2:returned-null 3:c-failed")
 			}
 		})
 	}

@@ -2,7 +2,6 @@ package actors_test
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -30,12 +29,10 @@ func (l *lab) wantNoRevival(id entropy.JobID, why string) {
 }
 
 // asleepWith creates an actor that handles one message, and then sleeps with the given state.
-func (n *node) asleepWith(name, state string, effects ...jobs.TurnEffect) entropy.JobID {
-	n.l.t.Helper()
-	id, h := n.l.tellNamed(name, "0"), n.run()
-	_, _ = n.l.tryTurns(h, jobs.TurnCommit{Turns: oneTurn(1, effects...).Turns, State: []byte(state)}) // it times out waiting for more
-	n.complete(h, jobs.OutcomeSucceeded)
-	return id
+func (l *turnLab) asleepWith(name, state string, effects ...jobs.TurnEffect) entropy.JobID {
+	l.t.Helper()
+	l.tellNamed(name, "0")
+	return l.handle(name, jobs.TurnCommit{Turns: oneTurn(1, effects...).Turns, State: []byte(state)}).JobID
 }
 
 func timer(name string, delay time.Duration) jobs.TurnEffect {
@@ -43,38 +40,37 @@ func timer(name string, delay time.Duration) jobs.TurnEffect {
 }
 
 func TestReviveKeepsStateTimersAndKeys(t *testing.T) {
-	inTurnLab(t, 1, func(l *lab, w *node) {
-		old := w.asleepWith("a", "500", timer("due", time.Second), timer("later", time.Hour))
+	inTurnLab(t, 1, func(l *turnLab) {
+		old := l.asleepWith("a", "500", timer("due", time.Second), timer("later", time.Hour))
 		l.pass(2 * time.Second)
 		_, err := l.askNamed("a", "7", "key", 0)
 		l.wantCode(err, "")
 		l.cancel(old)
 		l.wantCode(l.sys.DefineKind(context.Background(), "k", entropy.JobSpec{Command: []string{"new"}}), "")
-		w.restartControl()
+		l.w.restartControl()
 		j := l.revive(old)
-		w.restartControl()
+		l.w.restartControl()
 		if again := l.revive(old); again.ID != j.ID || j.Spec.Command[0] != "new" {
 			t.Errorf("the first retry gave %+v, and the second %s", j, again.ID)
 		}
 		if r, err := l.askNamed("a", "7", "key", time.Second); err != nil || r.JobID != old || r.Rejected == "" {
 			t.Errorf("repeating a key gave %+v, %v", r, err)
 		}
-		h := w.run()
-		if b := l.turns(h, jobs.TurnCommit{}, "1:due1"); string(b.State) != "500" {
+		l.pass(time.Second)
+		if b := l.next("a", "1:due1"); string(b.State) != "500" {
 			t.Errorf("the state is %s", b.State)
 		}
-		l.turns(h, oneTurn(1), "")
-		w.complete(h, jobs.OutcomeSucceeded)
+		l.turns("a", oneTurn(1), "")
 		l.wantCode(l.sys.DefineKind(context.Background(), "k", entropy.JobSpec{Command: []string{"newer"}}), "")
 		l.want(l.revive(old).ID, entropy.Scheduled)
-		w.live(time.Hour)
-		l.turns(w.run(), jobs.TurnCommit{}, "2:later1")
+		l.w.live(time.Hour)
+		l.next("a", "2:later1")
 	})
 }
 
 func TestRevivedActorSleepsAndNeedsNoQueue(t *testing.T) {
-	inTurnLab(t, 1, func(l *lab, w *node) {
-		ids := []entropy.JobID{w.asleepWith("a", "1"), w.asleepWith("b", "2")}
+	inTurnLab(t, 1, func(l *turnLab) {
+		ids := []entropy.JobID{l.asleepWith("a", "1"), l.asleepWith("b", "2")}
 		l.limit(jobs.DefaultTenant, service.TenantPolicy{MaxQueued: 1})
 		for _, id := range ids {
 			if l.cancel(id); !l.revive(id).Sleeping() {
@@ -82,7 +78,7 @@ func TestRevivedActorSleepsAndNeedsNoQueue(t *testing.T) {
 			}
 		}
 		l.tellNamed("b", "5")
-		if b := l.turns(w.run(), jobs.TurnCommit{}, "1:5"); string(b.State) != "2" {
+		if b := l.next("b", "1:5"); string(b.State) != "2" {
 			t.Errorf("the state is %s", b.State)
 		}
 	})
@@ -92,8 +88,8 @@ func TestRevivedActorSleepsAndNeedsNoQueue(t *testing.T) {
 // brought back before or after the return.
 func TestReviveGetsReturnedSends(t *testing.T) {
 	for _, order := range []string{"ba+", "ab+", "a+b", "a+ab+"} {
-		inTurnLab(t, 1, func(l *lab, w *node) {
-			a := w.asleepWith("a", "300", sendTo("b", "200"))
+		inTurnLab(t, 1, func(l *turnLab) {
+			a := l.asleepWith("a", "300", sendTo("b", "200"))
 			b, err := l.sys.NamedActor(context.Background(), "", ofKindK("b"))
 			l.wantCode(err, "")
 			for _, step := range order {
@@ -106,56 +102,44 @@ func TestReviveGetsReturnedSends(t *testing.T) {
 					a = l.revive(a).ID
 				}
 				synctest.Wait()
-				w.restartControl()
+				l.w.restartControl()
 				synctest.Wait()
 			}
-			h := w.run()
-			l.turns(h, jobs.TurnCommit{}, "1:returned-200")
-			l.turns(h, oneTurn(1), "")
+			l.next("a", "1:returned-200")
+			l.turns("a", oneTurn(1), "")
 		})
 	}
 }
 
 func TestReviveGetsOwnSendsAndChildrenOnce(t *testing.T) {
-	inTurnLab(t, 2, func(l *lab, w *node) {
+	inTurnLab(t, 2, func(l *turnLab) {
 		spec := &entropy.JobSpec{Command: []string{"true"}, Require: map[string]string{"no": "worker"}}
-		id := w.asleepWith("a", "1", jobs.TurnEffect{Start: "bad", Spec: new(entropy.JobSpec)}, jobs.TurnEffect{Start: "open", Spec: spec}, sendTo("a", "9"))
+		id := l.asleepWith("a", "1", jobs.TurnEffect{Start: "bad", Spec: new(entropy.JobSpec)}, jobs.TurnEffect{Start: "open", Spec: spec}, sendTo("a", "9"))
 		for range 2 {
 			l.cancel(id)
 			id = l.revive(id).ID
 		}
-		b, err := l.sys.CommitTurns(tokenOf(w.run()), id, jobs.TurnCommit{})
-		var got []string
-		for _, m := range b.Messages {
-			if m.Ended != nil {
-				got = append(got, fmt.Sprint(m.Ended.ID, "-", m.Ended.State))
-			} else {
-				got = append(got, string(m.Returned.Body))
-			}
-		}
-		if err != nil || strings.Join(got, " ") != "bad-failed 9 open-canceled" {
-			t.Errorf("the actor got %q, %v", got, err)
-		}
+		l.next("a", "1:bad-failed 2:returned-9 3:open-canceled")
 	})
 }
 
 func TestReviveIsRefused(t *testing.T) {
-	inTurnLab(t, 1, func(l *lab, w *node) {
-		ctx, old := context.Background(), w.asleepWith("a", "500")
+	inTurnLab(t, 1, func(l *turnLab) {
+		ctx, old := context.Background(), l.asleepWith("a", "500")
 		l.cancel(old)
-		next := w.asleepWith("a", "1")
+		next := l.asleepWith("a", "1")
 		l.wantNoRevival(old, "has taken its name")
 		l.wantNoRevival(next, "has taken its name")
 
 		l.tellNamed("a", "2")
-		h := w.run()
+		l.failEvents(jobs.JobTurnsCommitted)
 		l.cancel(next)
 		l.wantNoRevival(next, "still being canceled")
-		w.complete(h, jobs.OutcomeFailed)
+		l.w.restartControl()
 		l.wantCode(l.sys.DeleteKind(ctx, "", "k"), "")
 		l.wantNoRevival(old, "its kind was deleted")
 		l.wantCode(l.sys.DefineKind(ctx, "k", entropy.JobSpec{Command: []string{"true"}}), "")
-		_, err := l.sys.Retry(tokenOf(h), old, entropy.Operation{})
+		_, err := l.sys.Retry(tokenOf(l.runner), old, entropy.Operation{})
 		l.wantCode(err, entropy.CodeForbidden)
 
 		heir := l.revive(old) // the name is free again
@@ -168,12 +152,12 @@ func TestReviveIsRefused(t *testing.T) {
 }
 
 func TestReviveByFilter(t *testing.T) {
-	inTurnLab(t, 1, func(l *lab, w *node) {
-		twice, taken := w.asleepWith("twice", "1"), w.asleepWith("taken", "2")
+	inTurnLab(t, 1, func(l *turnLab) {
+		twice, taken := l.asleepWith("twice", "1"), l.asleepWith("taken", "2")
 		l.cancel(twice)
 		l.cancel(l.revive(twice).ID)
 		l.cancel(taken)
-		w.asleepWith("taken", "3")
+		l.asleepWith("taken", "3")
 		for _, c := range []struct {
 			filter          entropy.JobFilter
 			revived, failed int

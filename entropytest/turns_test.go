@@ -55,7 +55,7 @@ func TestAskWithoutWorkerSaysWhy(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		err := job.DefineActor[int, int]("unserved").Named("a").Ask(ctx, lab, 1, nil)
-		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), `(the actor is pending: no worker provides the Go handler "unserved"`) {
+		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), `cannot start: no worker provides the Go handler "unserved"`) {
 			t.Errorf("the ask returned %v", err)
 		}
 	})
@@ -113,14 +113,18 @@ func TestAskOfHeldActor(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		err := diaries.Named("a").Ask(ctx, lab, "pay", nil, job.Key("k"))
-		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "stays in its mailbox (the actor is held: message 1: panic: a bug)") {
+		if !errors.Is(err, job.ErrTurnFailed) || errors.Is(err, job.ErrRejected) || !strings.Contains(err.Error(), "panic: a bug") {
+			t.Errorf("the first ask returned %v", err)
+		}
+		err = errors.Join(diaries.Named("a").Send(ctx, lab, "note"), diaries.Named("a").Ask(ctx, lab, "pay", nil, job.Key("k")))
+		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "stays in its mailbox (it is held: message 2: panic: a bug;") {
 			t.Errorf("the ask returned %v", err)
 		}
 		fixed.Store(true)
 		if err := errors.Join(diaries.Define(t.Context(), lab), diaries.Named("a").Ask(t.Context(), lab, "pay", nil, job.Key("k"))); err != nil {
 			t.Fatal(err)
 		}
-		tell(t, lab, "a", "", "pay")
+		tell(t, lab, "a", "", "note", "pay")
 		tell(t, lab, "b", "", "credit")
 	})
 }

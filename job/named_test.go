@@ -3,7 +3,6 @@ package job
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"log/slog"
 	"strings"
 	"testing"
@@ -11,41 +10,6 @@ import (
 
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
-
-func TestServeRejectsOnlyAsks(t *testing.T) {
-	ask := jobs.TurnMessage{Body: []byte(`""`), Asked: true}
-	fail := func(t *Turn, _ *tally) error { t.Timer("t", 0, ""); t.Finish(1); return errors.New("bad") }
-	const goesOn = `"},{"number":3,"reply":2}],"state":{"N":2}`
-	for _, c := range []struct {
-		name    string
-		handler tallyHandler
-		message jobs.TurnMessage
-		second  func(*Turn, *tally) error
-		want    string // a part of the commits
-	}{
-		{"error", tallies.Serve, ask, fail, `{"number":2,"reject":"bad` + goesOn},
-		{"panic", tallies.Serve, ask, func(*Turn, *tally) error { panic("bug") }, `{"number":2,"reject":"panic: bug` + goesOn},
-		{"bad effect", tallies.Serve, ask, func(t *Turn, _ *tally) error { t.Send(tallies.Named("b"), 1); return nil }, `not int` + goesOn},
-		{"bad state", tallies.Serve, ask, func(_ *Turn, s *tally) error { s.Extra = "\xff"; return nil }, `use []byte` + goesOn},
-		{"send", tallies.Serve, plainMessage, fail, `"error":"message 2: bad"`},
-		{"timer", tallies.Serve, jobs.TurnMessage{Body: []byte(`""`), Timer: "t"}, fail, `"error":"message 2: bad"`},
-		{"retry after", tallies.Serve, ask, func(*Turn, *tally) error { return RetryAfter(errors.New("down"), time.Minute) }, `"error":"message 2: down"`},
-		{"handle", tallies.Handle, ask, fail, `"error":"message 2: bad"`},
-	} {
-		s, _ := runTallyWith(t, c.handler, `{}`, c.message, c.second)
-		if got, _ := json.Marshal(s.commits); !strings.Contains(string(got), c.want) {
-			t.Errorf("%s: committed %s, want %s", c.name, got, c.want)
-		}
-	}
-}
-
-func TestServeKeepsAnAskWhoseStateIsUnreadable(t *testing.T) {
-	s := &scriptedTurns{batch: jobs.TurnBatch{State: []byte(`{"Renamed":1}`), Messages: []jobs.TurnMessage{{Number: 1, Body: []byte(`""`), Asked: true}}}}
-	_, err := tallies.Serve(nil).Do(t.Context(), &Run{Files: s, Own: s})
-	if c := s.commits[1]; err == nil || len(c.Turns) > 0 || !strings.Contains(c.Error, "cannot decode the state") {
-		t.Errorf("committed %+v, error %v", c, err)
-	}
-}
 
 func TestRollbackDropsOnlyEmptyFields(t *testing.T) {
 	type older struct {

@@ -1,112 +1,96 @@
 package jobs
 
 import (
-	"reflect"
-	"strconv"
 	"testing"
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 )
 
-// deployment is a running actor and its kind.
-type deployment struct {
+// subject is a job that a test changes by commands.
+type subject struct {
 	*testing.T
-	job  *Job
-	kind ActorKind
+	job *Job
 }
 
-func newDeployment(t *testing.T) *deployment {
-	d := &deployment{t, &Job{ID: "a"}, ActorKind{Owner: "person:ann", Spec: JobSpec{Command: []string{"first"}, Actor: true, Persistent: true}}}
-	spec := d.kind.Spec
-	spec.Named = &ActorName{"account", "x"}
-	d.do(Submit{Spec: spec, Principal: d.kind.Owner})
-	d.deploy("running")
-	d.do(Assign{AssignmentID: "1", WorkerID: "w", Acked: true, Edits: 1})
-	return d
-}
-
-func (d *deployment) do(c JobCommand) Decision {
-	d.Helper()
-	decision, err := d.job.Decide(c, time.Unix(1000, 0))
+func (s *subject) do(c JobCommand) Decision {
+	s.Helper()
+	decision, err := s.job.Decide(c, time.Unix(1000, 0))
 	if err == nil {
-		d.job, err = d.job.Next(decision.Events)
+		s.job, err = s.job.Next(decision.Events)
 	}
 	if err != nil {
-		d.Fatal(err)
+		s.Fatal(err)
 	}
 	return decision
 }
 
-func (d *deployment) deploy(command string) Decision {
-	d.kind.Spec.Command, d.kind.Spec.Env = []string{command}, map[string]string{"V" + command: "1"}
-	return d.do(Redefine{&d.kind})
+var accountKind = ActorKind{Owner: "person:ann", Spec: JobSpec{Command: []string{"first"}, Actor: true, Persistent: true}}
+
+func newAccount(t *testing.T) *subject {
+	s, spec := &subject{t, &Job{ID: "a"}}, accountKind.Spec
+	spec.Named = &ActorName{"account", "x"}
+	s.do(Submit{Spec: spec, Principal: accountKind.Owner})
+	return s
 }
 
-func TestDeploysDoNotGrowTheRecord(t *testing.T) {
-	d := newDeployment(t)
-	if !d.deploy("running").Repeat || d.job.Outdated() {
-		t.Fatal("an identical definition changed the actor")
+func TestDeployOnlyEndsABackoffUnlessTheOwnerChanges(t *testing.T) {
+	s, kind := newAccount(t), accountKind
+	if kind.Spec.Command = []string{"second"}; !s.do(Redefine{&kind}).Repeat {
+		t.Error("a deploy has changed a sleeping actor")
 	}
-	d.deploy("0")
-	early, _ := d.job.EncodeRecord()
-	for i := range 10_000 {
-		d.deploy(strconv.Itoa(i))
-	}
-	record, _ := d.job.EncodeRecord()
-	spec, _ := d.job.EncodeSpec()
-	j, err := DecodeJob(record, spec)
-	if err != nil || len(record) > len(early)+20 {
-		t.Fatalf("the record grew from %d to %d bytes: %v", len(early), len(record), err)
-	}
-	if !reflect.DeepEqual(j.Spec.Env, d.kind.Spec.Env) || j.LiveSpec().Command[0] != "running" || !j.Outdated() {
-		t.Errorf("the spec is %+v, and the attempt's is %+v", j.Spec, j.LiveSpec())
-	}
-}
-
-func TestDeployEndsBackoffAndRefusesOlderPlacements(t *testing.T) {
-	d := newDeployment(t)
-	d.job, _ = d.job.Next([]JobEvent{{Type: JobAttemptFailed, Attrs: JobAttrs{AssignmentID: "1", RetryAt: new(time.Unix(2000, 0))}}})
-	for i := range 300 {
-		d.deploy(strconv.Itoa(i))
-	}
-	placed := int(uint8(d.job.SpecVersion()))
-	if _, err := d.job.Decide(Assign{AssignmentID: "2", WorkerID: "w", Edits: placed - 1}, time.Time{}); err == nil {
-		t.Error("a placement for the previous definition was accepted")
-	}
-	if d.do(Assign{AssignmentID: "2", WorkerID: "w", Edits: placed}); d.job.Outdated() {
-		t.Error("the new attempt is outdated")
-	}
-}
-
-func TestTakeoverRevokesTheRunningAttempt(t *testing.T) {
-	d := newDeployment(t)
-	d.kind.Owner, d.kind.OwnedSince = "person:ben", time.Unix(1001, 0)
-	if d.deploy("running").Stop == "" || core.ErrorCode(d.job.CheckAttempt("1")) != core.CodeSuperseded {
-		t.Error("the former owner's code continues")
-	}
-	if d.job.Principal != "person:ben" || !d.deploy("running").Repeat {
-		t.Errorf("the owner is %s since %s", d.job.Principal, d.job.OwnedSince())
-	}
-}
-
-func TestSnoozingWithoutTurnsHoldsTheActor(t *testing.T) {
-	for _, redefined := range []bool{false, true} {
-		d := newDeployment(t)
-		d.job.Mailbox = &Mailbox{Last: 1}
-		for i := 0; i < 20 && !d.job.ActorHeld(); i++ {
-			if redefined { // the control plane then gives the attempt no messages
-				d.deploy(strconv.Itoa(i))
-			}
-			d.do(Complete{WorkerID: "w", AssignmentID: d.job.Lease.AssignmentID, Outcome: OutcomeFailed, Reason: ReasonExit, Snooze: true})
-			var err error
-			if d.job, err = d.job.Next(d.job.endBackoff(nil, d.job.CreatedAt)); err != nil {
-				t.Fatal(err)
-			}
-			d.do(Assign{AssignmentID: core.AssignmentID(strconv.Itoa(i + 2)), WorkerID: "w", Acked: true, Edits: d.job.SpecVersion()})
+	for _, owner := range []string{"person:ann", "person:ben"} {
+		for range DefaultMaxAttempts {
+			s.do(Unhold{})
+			s.do(FailTurn{Kind: &kind.Spec, Message: "a bug"})
 		}
-		if d.job.ActorHeld() == redefined {
-			t.Errorf("redefined: %t; record %+v", redefined, d.job.Actor)
+		kind.Owner = owner
+		if s.do(Redefine{&kind}); s.job.State != Scheduled || !s.job.ActorHeld() || s.job.Principal != owner {
+			t.Errorf("the actor is %s, and belongs to %s", s.job.State, s.job.Principal)
+		}
+	}
+	if s.job.Spec.Command[0] != "second" {
+		t.Errorf("it keeps the former owner's spec %+v", s.job.Spec)
+	}
+}
+
+// An upgrade parks an actor whose attempt is still running somewhere. That attempt can then neither return nor end the job.
+func TestParkedActorIgnoresItsLastAttempt(t *testing.T) {
+	s := newAccount(t)
+	s.job, _ = s.job.Next([]JobEvent{{Type: JobEligible}})
+	s.do(Assign{AssignmentID: "1", WorkerID: "w", Acked: true})
+	s.do(Park{})
+	stop := s.do(Reattach{AssignmentID: "1", WorkerID: "w"})
+	late := s.do(Complete{WorkerID: "w", AssignmentID: "1", Outcome: OutcomeSucceeded})
+	if stop.Verdict != VerdictStop || late.Verdict != VerdictSuperseded || s.job.State != Scheduled || s.job.Lease != nil {
+		t.Errorf("the verdicts are %s and %s, and the actor is %s", stop.Verdict, late.Verdict, s.job.State)
+	}
+}
+
+func TestRunnerIsRetriedOnlyUntilItServes(t *testing.T) {
+	const attempt core.AssignmentID = "1"
+	for _, c := range []struct {
+		end           JobCommand
+		early, served State
+	}{
+		{Complete{WorkerID: "w", AssignmentID: attempt, Outcome: OutcomeSucceeded}, Retrying, Succeeded},
+		{Complete{WorkerID: "w", AssignmentID: attempt, Outcome: OutcomeFailed, Reason: ReasonExit, Snooze: true}, Retrying, Succeeded},
+		{Complete{WorkerID: "w", AssignmentID: attempt, Outcome: OutcomeFailed, Reason: ReasonExit, Permanent: true}, Retrying, Failed},
+		{Complete{WorkerID: "w", AssignmentID: attempt, Outcome: OutcomeFailed, Reason: ReasonTimeout}, Retrying, Failed},
+		{Complete{WorkerID: "w", AssignmentID: attempt, Outcome: OutcomeStopped, Reason: ReasonPreempt}, Pending, Canceled},
+		{Complete{WorkerID: "w", AssignmentID: attempt, Outcome: OutcomeFailed, Reason: ReasonWorkerError, Eligible: 2}, Retrying, Canceled},
+		{EndLease{AssignmentID: attempt, Cause: CauseWorkerLost, ReassignAfter: time.Hour, Silence: time.Second}, Lost, Canceled},
+	} {
+		for served, want := range map[bool]State{false: c.early, true: c.served} {
+			s := &subject{t, &Job{ID: core.JobID(runnerid.New("x"))}}
+			s.do(Submit{Spec: JobSpec{Name: "account/", Command: []string{"true"}, Actor: true, Persistent: true}})
+			if s.do(Assign{AssignmentID: attempt, WorkerID: "w", Acked: true}); served {
+				s.do(ReadMail{AssignmentID: attempt, State: true})
+			}
+			if s.do(c.end); s.job.State != want || s.job.RunnerOf() != "account" {
+				t.Errorf("after %+v, a runner that has served=%t is %s, want %s", c.end, served, s.job.State, want)
+			}
 		}
 	}
 }

@@ -52,6 +52,9 @@ func TestApplyFollowsTheTable(t *testing.T) {
 	for _, from := range allStates {
 		for _, event := range append(slices.Clone(jobs.JobEventTypes), "job.unheard_of", "") {
 			j := jobIn(from)
+			if event == jobs.JobParked || from == jobs.Scheduled && (event == jobs.JobRetrying || event == jobs.JobSucceeded) {
+				j.Spec.Named = &jobs.ActorName{Kind: "k", Name: "a"}
+			}
 			before := string(must(j.EncodeRecord()))
 			err := j.Apply(eventFor(event, j))
 			if (err == nil) != allowed[string(from)+" "+event] {

@@ -93,11 +93,13 @@ func (k *kindModel) check(l *turnlab.Lab, tenant string) {
 	if l.Want(err, ""); (len(all) == 0) != (k.owner == "") || len(all) > 0 && all[0].Owner+" "+all[0].Spec.Command[0] != want {
 		l.T.Fatalf("tenant %s has the kinds %+v, want %s", tenant, all, want)
 	}
-	page, err := l.Jobs(l.T.Context(), entropy.JobFilter{Tenant: tenant, States: []entropy.State{entropy.Pending, entropy.Scheduled}})
+	page, err := l.Jobs(l.T.Context(), entropy.JobFilter{Tenant: tenant, Labels: map[string]string{jobs.LabelKind: "k"}, States: []entropy.State{entropy.Scheduled}})
 	if l.Want(err, ""); len(page.Jobs) != len(k.actors) {
 		l.T.Fatalf("tenant %s has %d unfinished jobs, want %v", tenant, len(page.Jobs), k.actors)
 	}
 	for _, j := range page.Jobs {
+		j, err = l.Job(l.T.Context(), j.ID)
+		l.Want(err, "")
 		if got := j.Principal + " " + j.Spec.Command[0]; got != want || k.actors[j.Spec.Named.Name] != j.ID {
 			l.T.Fatalf("job %s is %s, want %s and one of %v", j.ID, got, want, k.actors)
 		}
@@ -171,12 +173,12 @@ func TestNamesThatShareAJobNameAreDifferentActors(t *testing.T) {
 	})
 }
 
-func TestInterruptedDeployIsFinished(t *testing.T) {
+func TestInterruptedTakeoverIsFinished(t *testing.T) {
 	for name, resume := range map[string]func(*turnlab.Lab){"restart": (*turnlab.Lab).Restart, "retry": func(l *turnlab.Lab) { l.SetFault(nil) }} {
 		t.Run(name, func(t *testing.T) {
 			turnlab.Run(t, func(l *turnlab.Lab) {
-				ann := l.AddUser("ann", core.RoleUser, "blue")
-				k := kindModel{owner: "ann", version: 2, actors: map[string]entropy.JobID{}}
+				ann, ben := l.AddUser("ann", core.RoleUser, "blue"), l.AddUser("ben", core.RoleUser, "blue")
+				k := kindModel{owner: "ben", version: 2, actors: map[string]entropy.JobID{}}
 				for _, name := range []string{"a", "b", "c"} {
 					k.actors[name], _ = send(ann, l, "", name, new(version("", 1)))
 				}
@@ -186,7 +188,8 @@ func TestInterruptedDeployIsFinished(t *testing.T) {
 					}
 					return true, nil
 				})
-				l.Want(l.DefineKind(ann, "k", version("", 2)), entropy.CodeUnknown)
+				l.RemoveUser("ann")
+				l.Want(l.DefineKind(ben, "k", version("", 2)), entropy.CodeUnknown)
 				l.Pass(time.Minute)
 				resume(l)
 				l.Pass(time.Minute)

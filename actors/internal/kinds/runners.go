@@ -61,7 +61,7 @@ func (m Manager) Current(j *entropy.Job) *entropy.Job {
 		return j
 	}
 	k := m.Of(j)
-	if k == nil || k.Owner != j.Principal || !k.DefinedAt.After(j.CreatedAt.Add(-1)) {
+	if k == nil || k.Owner != j.Principal {
 		return j
 	}
 	c := *j

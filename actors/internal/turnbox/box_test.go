@@ -18,9 +18,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-const attempt = "attempt"
+var kind = &jobs.ActorKind{Tenant: jobs.DefaultTenant, Name: "k"}
 
-// actor is a running named actor: its box, and the journal of its events.
+// actor is a named actor: its box, and the journal of its events.
 type actor struct {
 	t      *testing.T
 	box    *turnbox.Box
@@ -33,8 +33,6 @@ func newActor(t *testing.T) *actor {
 	a.box = turnbox.New(&entropy.Job{ID: "a"}, a.read, 0)
 	a.command(jobs.Submit{Spec: entropy.JobSpec{Command: []string{"true"}, Actor: true, Persistent: true, Named: &jobs.ActorName{Kind: "k", Name: "a"}}})
 	a.put(nil, "0")
-	a.command(jobs.Assign{AssignmentID: attempt, WorkerID: "w", Incarnation: 1, TTL: 1000 * time.Hour})
-	a.command(jobs.Ack{AssignmentID: attempt, WorkerID: "w"})
 	a.must(a.commit(nil, jobs.TurnResult{Number: 1}))
 	return a
 }
@@ -96,11 +94,15 @@ func (a *actor) put(from *turnlog.Origin, bodies ...string) {
 }
 
 func (a *actor) commit(state json.RawMessage, turns ...jobs.TurnResult) error {
+	return a.commitFrom(turnbox.PositionOf(a.box.Job()), state, turns...)
+}
+
+func (a *actor) commitFrom(from turnbox.Position, state json.RawMessage, turns ...jobs.TurnResult) error {
 	c, _, err := turnbox.Normalize(jobs.TurnCommit{State: state, Turns: turns})
 	if err != nil {
 		return err
 	}
-	return a.change(&turnbox.Commit{Assignment: attempt, TurnCommit: c})
+	return a.change(&turnbox.Commit{From: from, Runner: new(entropy.Job), Kind: kind, TurnCommit: c})
 }
 
 // turn puts a message into an empty mailbox, and commits its turn with the given effects.
@@ -111,9 +113,9 @@ func (a *actor) turn(effects ...jobs.TurnEffect) error {
 	return a.commit(nil, jobs.TurnResult{Number: a.box.Job().Mail().Last, Effects: effects})
 }
 
-func (a *actor) batch() jobs.TurnBatch {
+func (a *actor) batch() jobs.Loan {
 	a.t.Helper()
-	b, err := a.box.Batch(turnbox.Next{Assignment: attempt, First: true})
+	b, err := a.box.Lend(turnbox.Lend{})
 	a.must(err)
 	return b
 }
@@ -185,9 +187,10 @@ func (m *boxModel) handle(batch []jobs.TurnMessage) {
 		m.state = m.unique()
 		state = []byte(m.state)
 	}
+	from := turnbox.PositionOf(m.box.Job())
 	m.must(m.commit(state, turns...))
 	version := m.box.Job().Version
-	if m.must(m.commit([]byte(`"repeat"`), turns...)); m.box.Job().Version != version {
+	if m.must(m.commitFrom(from, []byte(`"repeat"`), turns...)); m.box.Job().Version != version {
 		m.t.Fatal("a repeated commit has added events")
 	}
 }
@@ -235,9 +238,9 @@ func TestCommitFollowsTheMailbox(t *testing.T) {
 	a.put(nil, "1", "2")
 	a.want(a.commit(nil, jobs.TurnResult{Number: 3}), entropy.CodeConflict)
 	a.want(a.commit(nil, jobs.TurnResult{Number: 2}, jobs.TurnResult{Number: 3}, jobs.TurnResult{Number: 4}), entropy.CodeConflict)
-	a.want(a.change(&turnbox.Commit{Assignment: "other", Turns: []jobs.TurnResult{{Number: 2}}}), entropy.CodeSuperseded)
 	first := a.batch().Messages
-	a.must(a.change(&turnbox.Commit{Assignment: attempt, Error: "it failed"}))
+	a.must(a.change(&turnbox.Commit{From: turnbox.PositionOf(a.box.Job()), Kind: kind, Error: "it failed"}))
+	a.command(jobs.Unhold{})
 	a.restart()
 	if again := a.batch().Messages; len(first) != 2 || len(again) != 1 || again[0].ID != first[0].ID || first[0].ID == first[1].ID {
 		t.Errorf("the batch %+v is %+v after a failure; want its first turn alone, with the same ID", first, again)
@@ -309,11 +312,9 @@ func TestEndedActorRejectsItsMessages(t *testing.T) {
 	a := newActor(t)
 	a.put(nil, slices.Repeat([]string{"0"}, 150)...)
 	if a.must(a.change(turnbox.Drain{})); turnbox.Waiting(a.box.Job()) != 150 {
-		t.Fatal("a running actor was drained")
+		t.Fatal("an unfinished actor was drained")
 	}
 	a.command(jobs.Cancel{})
-	a.want(a.tryPut(nil, "0"), entropy.CodeUnavailable)
-	a.command(jobs.Complete{WorkerID: "w", JobID: "a", AssignmentID: attempt, Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonCancel})
 	if err := a.tryPut(nil, "0"); !errors.Is(err, turnbox.ErrEnded) {
 		t.Errorf("a message to an ended actor: %v", err)
 	}

@@ -83,33 +83,34 @@ func (m *model) repeat(a ask) {
 	}
 }
 
-// wake runs an attempt of the next actor, if one is ready. The attempt commits some of its turns, or crashes without a commit.
+// wake starts the next runner, if one is queued. It serves one actor, and commits some of its turns, or crashes without a commit.
 func (m *model) wake(mayCrash bool) bool {
 	attempt := m.Start()
 	if attempt == nil {
 		return false
 	}
-	batch, err := attempt.Commit(jobs.TurnCommit{})
-	m.Want(err, "")
-	name := batch.Actor.Name
-	if want := m.handled[name]; string(batch.State) != string(number(want)) && (want > 0 || batch.State != nil) {
-		m.T.Fatalf("actor %s has the state %s, want %d", name, batch.State, want)
-	}
-	if len(batch.Messages) == 0 {
+	reply, err := attempt.Exchange(jobs.LoanRequest{Want: 1})
+	if m.Want(err, ""); len(reply.Loans) == 0 {
 		attempt.End(0)
 		return true
+	}
+	loan := reply.Loans[0]
+	name := loan.Name
+	if want := m.handled[name]; string(loan.State) != string(number(want)) && (want > 0 || loan.State != nil) {
+		m.T.Fatalf("actor %s has the state %s, want %d", name, loan.State, want)
 	}
 	if mayCrash && m.rand.IntN(6) == 0 {
 		attempt.End(1)
 		return true
 	}
 	var c jobs.TurnCommit
-	for _, message := range batch.Messages[:1+m.rand.IntN(len(batch.Messages))] {
+	for _, message := range loan.Messages[:1+m.rand.IntN(len(loan.Messages))] {
 		c.Turns = append(c.Turns, m.turn(name, message))
 	}
 	c.State = number(m.handled[name])
+	call := jobs.LoanRequest{Commits: []jobs.LoanCommit{{Loan: loan.ID, Commit: c}}}
 	for range 1 + m.rand.IntN(2) {
-		m.underFaults(func() error { _, err := attempt.Commit(c); return err })
+		m.underFaults(func() error { _, err := attempt.Exchange(call); return err })
 	}
 	attempt.End(0)
 	return true

@@ -83,7 +83,7 @@ func (s *Service) failureOf(ctx context.Context, runner *entropy.Job) (text stri
 		if t.End != jobs.EndFailed {
 			continue
 		}
-		text = ": " + t.Message
+		text = ": " + cmp.Or(t.Message, "it failed")
 		chunk, err := s.cfg.Log(ctx, entropy.LogQuery{JobID: runner.ID, Stream: "stderr", Attempt: t.Number, Offset: -quotedOutput})
 		if output := strings.TrimSpace(string(chunk.Data)); err == nil && output != "" {
 			text += fmt.Sprintf(", after writing %q", output[strings.LastIndexByte(output, '\n')+1:])

@@ -24,11 +24,14 @@ func withKind(t *testing.T, f func(*turnlab.Lab)) {
 	})
 }
 
-// started sends an actor its first message, and starts its attempt.
+// started sends an actor its first message, and starts a runner that has it.
 func started(l *turnlab.Lab, name string) *turnlab.Attempt {
 	_, err := l.SendNamed(l.T.Context(), jobs.NamedMessage{To: named(name), Body: number(1)})
 	l.Want(err, "")
-	return l.Start()
+	runner := l.Start()
+	_, err = runner.Commit(jobs.TurnCommit{})
+	l.Want(err, "")
+	return runner
 }
 
 func TestKeysBelongToASenderAndARecipient(t *testing.T) {
@@ -60,7 +63,7 @@ func TestKeysBelongToASenderAndARecipient(t *testing.T) {
 	})
 }
 
-func TestOnlyTheRunningAttemptCommits(t *testing.T) {
+func TestOnlyALiveRunnerCommits(t *testing.T) {
 	withKind(t, func(l *turnlab.Lab) {
 		turn := jobs.TurnCommit{Turns: []jobs.TurnResult{{Number: 1, Effects: []jobs.TurnEffect{{To: named("c"), Body: number(2)}}}}, State: number(1)}
 		old, other := started(l, "a"), started(l, "b")
@@ -71,7 +74,6 @@ func TestOnlyTheRunningAttemptCommits(t *testing.T) {
 		_, err := l.SendNamed(old.Context(), jobs.NamedMessage{To: named("c"), Body: number(2)})
 		l.Want(err, entropy.CodeInvalid)
 		old.End(1)
-		l.Pass(10 * time.Minute)
 		next := l.Start()
 		_, err = old.Commit(turn)
 		l.Want(err, entropy.CodeSuperseded)
@@ -97,9 +99,10 @@ func TestRedeliveryStartsNoSecondChild(t *testing.T) {
 		_, err := parent.Commit(turn)
 		l.Want(err, "")
 		l.Start().End(0)
+		parent.End(0)
 		l.Restart()
 		l.Restart()
-		batch, err := parent.Commit(turn)
+		batch, err := l.Start().Commit(jobs.TurnCommit{})
 		if l.Want(err, ""); len(batch.Messages) != 1 || batch.Messages[0].Ended.State != entropy.Succeeded || l.Start() != nil {
 			l.T.Errorf("the child ran again, or its parent gets %+v", batch.Messages)
 		}
@@ -110,10 +113,12 @@ func TestRejectionsThatNobodyLearnsOfAreReportedForADay(t *testing.T) {
 	testenv.Integration(t)
 	withKind(t, func(l *turnlab.Lab) {
 		attempt := started(l, "a")
-		_, err := l.SendNamed(l.T.Context(), jobs.NamedMessage{To: named("a"), Body: number(2), Wait: entropy.Duration(time.Millisecond)})
-		l.Want(err, "")
+		go func() {
+			_, _ = l.SendNamed(l.T.Context(), jobs.NamedMessage{To: named("a"), Body: number(2), Wait: entropy.Duration(time.Minute)})
+		}()
+		l.Pass(time.Millisecond)
 		for range 2 {
-			_, err = attempt.Commit(jobs.TurnCommit{Turns: []jobs.TurnResult{{Number: 1, Reject: "private"}, {Number: 2, Reject: "private"}}})
+			_, err := attempt.Commit(jobs.TurnCommit{Turns: []jobs.TurnResult{{Number: 1, Reject: "private"}, {Number: 2, Reject: "private"}}})
 			l.Want(err, "")
 		}
 		attempt.End(0)

@@ -2,4 +2,4 @@
 
 import entropy_fabric as ef
 
-ef.Client().define("device", ["python3", "device.py"], inputs=["device.py", "diagnose.py"], reuse=True)
+ef.Client().define("device", ["python3", "device.py"], inputs=["device.py", "diagnose.py"])

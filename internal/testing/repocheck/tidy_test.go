@@ -67,7 +67,7 @@ var aboveLayers = []string{"internal/connect", "internal/failover", "internal/te
 const (
 	belowRoot = "internal/retry internal/transport internal/format/compression"
 	belowAPI  = "internal/format/fastjson internal/format/joblabel internal/format/lazyregexp internal/format/patch " +
-		"internal/format/reasons internal/format/sendactor internal/format/turnlog"
+		"internal/format/reasons internal/format/runnerid internal/format/sendactor internal/format/turnlog"
 )
 
 // apiPackages are the packages below api. Each imports only those before it.

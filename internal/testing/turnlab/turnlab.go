@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,9 +22,10 @@ type Lab struct {
 	*actors.System
 	T *testing.T
 
-	journal                  *journal
-	users                    sync.Map // core.Principal by its string
-	incarnation, claims, ran uint64
+	journal             *journal
+	users               sync.Map // core.Principal by its string
+	incarnation, claims uint64
+	ran                 atomic.Uint64
 }
 
 // Fault decides the fate of a change: whether it is written, and which error its writer gets.
@@ -84,7 +86,7 @@ func (l *Lab) start(store *memjournal.Store) {
 	l.Want(err, "")
 	held, err := l.journal.Leases(worker, "w")
 	l.Want(err, "")
-	r, err := l.Register(worker, jobs.Registration{Nonce: entropy.NewID(), KeyHash: "key", BootID: "boot", SpoolID: "spool", Hostname: "w", Slots: 64,
+	r, err := l.Register(worker, jobs.Registration{Nonce: entropy.NewID(), KeyHash: "key", BootID: "boot", SpoolID: "spool", Hostname: "w", Slots: 8,
 		Inventory: held})
 	l.Want(err, "")
 	l.incarnation, l.claims = r.Incarnation, 0
@@ -162,20 +164,33 @@ func (a *Attempt) Context() context.Context {
 	return core.WithPrincipal(context.Background(), core.Principal{Role: core.RoleJob, Name: string(a.JobID), Token: string(a.AssignmentID)})
 }
 
-// Commit commits turns, and returns the next batch. The zero commit returns the first batch.
+// Exchange makes a runner's call.
+func (a *Attempt) Exchange(r jobs.LoanRequest) (jobs.LoanReply, error) {
+	return a.lab.ExchangeLoans(a.Context(), a.JobID, r)
+}
+
+// Commit is the call of a runner that serves one actor. The zero commit returns the first batch.
 func (a *Attempt) Commit(c jobs.TurnCommit) (jobs.TurnBatch, error) {
 	return a.lab.CommitTurns(a.Context(), a.JobID, c)
 }
 
-// End reports that the attempt's program has exited.
+// End reports that the attempt's program has exited, and waits for the consequences.
 func (a *Attempt) End(exit int) {
+	a.lab.T.Helper()
+	a.Exit(exit)
+	synctest.Wait()
+}
+
+// Exit is like End, but does not wait. It is safe for concurrent use.
+func (a *Attempt) Exit(exit int) {
 	l, outcome := a.lab, jobs.OutcomeSucceeded
 	l.T.Helper()
-	if l.ran++; exit != 0 {
+	if exit != 0 {
 		outcome = jobs.OutcomeFailed
 	}
 	_, err := l.Complete(worker, jobs.CompleteRequest{Incarnation: l.incarnation, Items: []jobs.Completion{{JobID: a.JobID, AssignmentID: a.AssignmentID,
-		SpoolID: "spool", CompletionSeq: l.ran, Outcome: outcome, ExitCode: &exit, Reason: entropy.ReasonExit}}})
-	l.Want(err, "")
-	synctest.Wait()
+		SpoolID: "spool", CompletionSeq: l.ran.Add(1), Outcome: outcome, ExitCode: &exit, Reason: entropy.ReasonExit}}})
+	if err != nil {
+		l.T.Error(err)
+	}
 }
