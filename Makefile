@@ -134,7 +134,7 @@ bench-peers: setup ## run xargs, GNU parallel, Slurm, Dask, River and others bes
 	$(if $(AGAINST),./scripts/bench-paired $(AGAINST),./scripts/bench-peers $(if $(ROWS),-rows $(ROWS)) $(if $(PYTHON),-python $(PYTHON)))
 	$(if $(AGAINST)$(ROWS),,./scripts/bench-actors)
 
-bench-actors: setup ## the last part of bench-peers: measure actors in Python and Go, also beside Temporal; ROWS=warm leaves Temporal out
+bench-actors: setup ## the last part of bench-peers: measure actors in Go and Python beside Restate; ROWS=1000x16 selects actors and callers
 	./scripts/bench-actors $(if $(ROWS),-rows $(ROWS)) $(if $(PYTHON),-python $(PYTHON))
 
 bench-listings: build ## measure every listing at SMALL and LARGE jobs (20000, 200000); BASELINE names a 0.4.0 binary, to compare text search

@@ -67,13 +67,13 @@ const asService = "../scripts/as-service"
 // entropyLab is a control plane and a worker with the settings of a new installation.
 type entropyLab struct {
 	servers
-	program     string
-	variables   []string // for the servers
-	far         bool     // add 10 ms to each disk flush in both processes, and 20 ms to the worker's calls
-	workerFlags []string
+	program      string
+	variables    []string // for the servers
+	far          bool     // add 10 ms to each disk flush in both processes, and 20 ms to the worker's calls
+	defaultSlots bool     // the worker chooses its number of slots
 
-	address, busAddress string
-	link                net.Listener
+	address string
+	link    net.Listener
 }
 
 func (l *entropyLab) start(ctx context.Context, dir string) error {
@@ -85,7 +85,7 @@ func (l *entropyLab) start(ctx context.Context, dir string) error {
 		return err
 	}
 	control, server, argv := filepath.Join(dir, "control"), at[0], append([]string{"env", "HOME=" + dir}, l.variables...)
-	l.address, l.busAddress = at[0], at[2]
+	l.address = at[0]
 	l.env = append(os.Environ(), "E="+l.program, "HOME="+dir, "ENTROPY_SERVER=http://"+server, "ENTROPY_TOKEN_FILE="+filepath.Join(control, "admin.token"))
 	if l.far {
 		argv = append(strings.Fields(slowFlushes), argv...)
@@ -101,9 +101,12 @@ func (l *entropyLab) start(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	return l.add(ctx, dir, "$E submit --wait --wait-timeout 20s -- true",
-		slices.Concat(argv, []string{asService, l.program, "worker", "--data", filepath.Join(dir, "worker"), "--slots", strconv.Itoa(slots),
-			"--server", "http://" + server, "--token-file", filepath.Join(control, "worker.token")}, l.workerFlags)...)
+	argv = append(argv, asService, l.program, "worker", "--data", filepath.Join(dir, "worker"),
+		"--server", "http://"+server, "--token-file", filepath.Join(control, "worker.token"))
+	if !l.defaultSlots {
+		argv = append(argv, "--slots", strconv.Itoa(slots))
+	}
+	return l.add(ctx, dir, "$E submit --wait --wait-timeout 20s -- true", argv...)
 }
 
 func (l *entropyLab) stop() {

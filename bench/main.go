@@ -4,6 +4,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -14,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/host/system"
@@ -63,33 +65,30 @@ func main() {
 	}
 	jobs := flag.Int("jobs", 30_000, "no-op jobs in a round")
 	programs := flag.Int("programs", 2_000, "programs in the rows true and echo, and calls in the pool rows")
-	rows := flag.String("rows", "everyday,handlers,pool,bytes",
-		"run these, comma separated: everyday or any of its rows, such as true; handlers; pool; bytes; with -actors, warm")
+	rows := flag.String("rows", "", "run only these, comma separated: everyday or any of its rows, such as true; handlers; pool; bytes; "+
+		"with -actors, ACTORSxCALLERS, or ACTORSxCALLERS+MILLISECONDS for turns that wait")
 	python := flag.String("python", "../bin/tools/sklearn/bin/python",
-		"the `program` for pool, bytes and warm, with Dask and scikit-learn, readable by all accounts")
+		"the `program` for -actors, or with Dask and scikit-learn for pool and bytes; readable by all accounts")
 	program := flag.String("entropy", "../bin/entropy", "the `program` that the everyday rows measure")
-	rounds := flag.Int("rounds", 3, "rounds of each peer; the table has the medians. The warm tables, whose rounds are short, have three times as many")
-	only := flag.String("only", "", "run only peers whose name has this in it")
+	rounds := flag.Int("rounds", 3, "rounds of each peer; the table has the medians")
+	only := flag.String("only", "", "run only peers whose name has this in it; with -actors, some of Go,Python,threads,Restate")
 	to := flag.String("o", "", "write each complete table to this file, between its markers, and the plot to ../images/peers.svg")
 	against := flag.String("against", "", "instead of the peers, time short jobs against the earlier release that is built in this `directory`")
 	pairs := flag.Int("pairs", 40, "pairs of timings for -against; at least 20 are run")
 	actors := flag.String("actors", "", "instead of the peers, measure actors with the programs that scripts/bench-actors has built in this `directory`")
-	age := flag.Int("age", 100_000, "messages that the old actor of -actors has handled")
-	messages := flag.Int("messages", 300, "serial asks in a round of the warm tables; the other counts there follow it")
+	duration := flag.Duration("duration", 3*time.Second, "how long -actors times each contender in each row")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	wanted := strings.Split(*rows, ",")
+	wanted := strings.Split(cmp.Or(*rows, "everyday,handlers,pool,bytes"), ",")
 	if *only != "" {
 		*to = ""
 	}
 	var err error
 	switch {
 	case *actors != "":
-		err = (&warmContest{programs: *actors, python: *python, rounds: 3 * *rounds, messages: *messages}).compete(ctx, *to)
-		if err == nil && *rows != warmRows {
-			err = (&actorContest{programs: *actors, rounds: *rounds, age: *age}).compete(ctx, *to)
-		}
+		contest := actorContest{programs: *actors, python: *python, only: *only, duration: *duration}
+		err = contest.compete(ctx, strings.Split(cmp.Or(*rows, actorRows), ","), *to)
 	case *against != "":
 		err = (&pairing{release: *against, program: *program, pairs: max(*pairs, 20)}).compete(ctx, *to)
 	default:

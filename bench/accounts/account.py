@@ -1,29 +1,24 @@
-"""The account of turns.go in Python. With the argument "define", it defines the benchmark's kinds instead."""
+"""The account of main.go in Python. The argument is its number of threads, or "define" to define the benchmark's kinds."""
 
 from __future__ import annotations
 
 import sys
+import time
 from typing import Any
 
 import entropy_fabric as ef
 
 
-def account(_turn: Any, state: dict[str, int], cents: int) -> int:
+def account(_turn: Any, state: dict[str, int], deposit: dict[str, int]) -> int:
     """Adds a deposit, and returns the balance."""
-    state["cents"] += cents
+    if deposit["wait_ms"]:
+        time.sleep(deposit["wait_ms"] / 1000)
+    state["cents"] += deposit["cents"]
     return state["cents"]
 
 
-def define() -> None:
-    """Defines the kinds plain and numpy, which reuse their interpreters, and plain-cold and numpy-cold, which do not."""
-    for imports in ("plain", "numpy"):
-        for kind, reuse in ((imports, True), (imports + "-cold", False)):
-            ef.Client().define(kind, [sys.executable, "account.py", imports], inputs=["account.py"], reuse=reuse)
-
-
 if sys.argv[1] == "define":
-    define()
+    for kind, threads in (("python", "1"), ("threads", "128")):
+        ef.Client().define(kind, [sys.executable, "account.py", threads], inputs=["account.py"])
 else:
-    if sys.argv[1] == "numpy":
-        __import__("numpy")
-    ef.current().serve(account, {"cents": 0})
+    ef.current().serve(account, {"cents": 0}, threads=int(sys.argv[1]))
