@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,12 +24,15 @@ import (
 
 // serveEcho runs a worker for the kind "echo", whose actors reply with the message, or reject one that begins with "reject".
 func serveEcho(t *testing.T, c *fabric.Control) {
-	echo := job.DefineActor[int, string]("echo").Serve(func(_ *job.Turn, _ *int, m string) (any, error) {
+	serveKind(t, c, job.DefineActor[int, string]("echo").Serve(func(_ *job.Turn, _ *int, m string) (any, error) {
 		if strings.HasPrefix(m, "reject") {
-			return nil, errors.New(m)
+			return nil, job.Permanent(errors.New(m))
 		}
 		return m, nil
-	})
+	}))
+}
+
+func serveKind(t *testing.T, c *fabric.Control, echo job.Handler) {
 	conf := fabric.WorkerConfig{Name: "echo", Control: c, DataDir: t.TempDir(), Logger: testLogger()}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -116,10 +120,33 @@ func (l sendLab) received(name string) uint64 {
 // handle runs the first turn of the only waiting actor.
 func (l sendLab) handle(result jobs.TurnResult) {
 	held, actor := l.startActor()
-	ctx, cancel := context.WithCancel(l.t.Context())
-	var committing sync.WaitGroup
-	committing.Go(func() { _, _ = actor.CommitTurns(ctx, held.JobID, jobs.TurnCommit{Turns: []jobs.TurnResult{result}}) }) // it then waits for messages
-	l.t.Cleanup(func() { cancel(); committing.Wait() })
+	reply, err := actor.ExchangeLoans(l.t.Context(), held.JobID, jobs.LoanRequest{Want: 1})
+	l.must(err)
+	commit := jobs.LoanCommit{Loan: reply.Loans[0].ID, Commit: jobs.TurnCommit{Turns: []jobs.TurnResult{result}}}
+	l.ok(actor.ExchangeLoans(l.t.Context(), held.JobID, jobs.LoanRequest{Commits: []jobs.LoanCommit{commit}}))
+}
+
+// An ask whose turn fails leaves a dead letter that does not quote the error, and its replay runs the turn again.
+func TestSendActorRunsAFailedTurnAgain(t *testing.T) {
+	l := newSendLab(t)
+	var down atomic.Bool
+	down.Store(true)
+	serveKind(t, l.control, job.DefineActor[int, string]("echo").Serve(func(_ *job.Turn, _ *int, m string) (any, error) {
+		if down.Load() {
+			return nil, errors.New(m)
+		}
+		return m, nil
+	}))
+	l.must(job.DefineActor[int, string]("echo").Define(t.Context(), l.as["admin"]))
+	id := l.accepted("admin", "ask", "", `"command":"send_actor","args":{"to":{"kind":"echo","name":"a"},"body":"private","wait":"10m"}`)
+	if a := l.ends(id, actions.ActionFailed); !strings.Contains(a.Message, "had no effect") || strings.Contains(a.Message, "private") {
+		t.Errorf("the action failed with %q", a.Message)
+	}
+	down.Store(false)
+	r, err := l.as["admin"].ReplayDeadLetter(t.Context(), string(id), entropy.Operation{})
+	if l.must(err); !strings.Contains(string(l.ends(r.Action.ID, entropy.ActionSucceeded).Result), `"reply":"private"`) {
+		t.Error("the replay has no reply")
+	}
 }
 
 // proves S-1: send_actor reaches only the actors that its requester may send to, however it is requested.

@@ -31,6 +31,7 @@ type turnRequest struct {
 
 type replyWaiter struct {
 	number uint64
+	asker  *turnbox.Asker // may be nil
 	reply  es.Reply
 }
 
@@ -69,6 +70,9 @@ func (a *Actor) loadTurns(c *es.Context) error {
 	if t := a.turns; t.box == nil || t.box.Job() != a.job {
 		t.box = turnbox.New(a.job, a.cfg.Events, a.mailFloor())
 		a.answerWaiters(nil)
+		for _, w := range t.waiters {
+			t.box.Expect(w.number, w.asker)
+		}
 	}
 	return nil
 }
@@ -96,7 +100,7 @@ func (a *Actor) onTurns(c *es.Context, message any) {
 			t.waiters = slices.DeleteFunc(t.waiters, func(w replyWaiter) bool { return !w.reply.Waiting() })
 		}
 		t.box.Expect(m.Number, m.Asker)
-		t.waiters = append(t.waiters, replyWaiter{m.Number, c.Defer()})
+		t.waiters = append(t.waiters, replyWaiter{m.Number, m.Asker, c.Defer()})
 	case turnbox.Change:
 		if t.queue = append(t.queue, turnRequest{change: m, reply: c.Defer()}); len(t.queue) == 1 {
 			c.Self().Tell(flushTurns{})

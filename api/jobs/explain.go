@@ -88,25 +88,7 @@ func (j *Job) Explain(now time.Time) Explanation {
 	case Lost:
 		j.explainLost(add, now)
 	case Retrying:
-		if j.Stopped || j.failureHeld() {
-			break
-		}
-		if !plain.Value(j.RetryAt).After(now) {
-			add(HurdleRetrySlot, "entropy policy show",
-				"its backoff is over, but it is waiting for a retry slot: the policy's limit on concurrent retries has been reached")
-			break
-		}
-		if j.Spec.Named != nil {
-			add(HurdleBackoff, "entropy release "+string(j.ID), "its turn failed, and is retried in %s%s",
-				plain.Value(j.RetryAt).Sub(now).Round(100*time.Millisecond), plain.Detail(j.Message))
-			break
-		}
-		if a := j.LastAttempt(); a != nil && a.End == EndSnoozed {
-			add(HurdleBackoff, "", "attempt %d snoozed %s; the next may start in %s", j.Attempt, a.Message, plain.Value(j.RetryAt).Sub(now).Round(100*time.Millisecond))
-			break
-		}
-		add(HurdleBackoff, "", "attempt %d %s; the next may start after the backoff, in %s",
-			j.Attempt, lastEnd(j), plain.Value(j.RetryAt).Sub(now).Round(100*time.Millisecond))
+		j.explainRetrying(add, now)
 	case Failed:
 		fix := j.retryCommand()
 		if j.Reason == ReasonDependency { // a retry would fail at once, so suggest the command that finds the first failed job
@@ -122,6 +104,22 @@ func (j *Job) Explain(now time.Time) Explanation {
 	}
 	x.Notes = append(j.ActorNotes(), x.Notes...)
 	return x
+}
+
+func (j *Job) explainRetrying(add func(code, fix, format string, args ...any), now time.Time) {
+	left := plain.Value(j.RetryAt).Sub(now)
+	switch a := j.LastAttempt(); {
+	case j.Stopped || j.failureHeld():
+	case j.Spec.Named != nil:
+		add(HurdleBackoff, "entropy job "+string(j.ID), "its turn failed, and is retried in %s", max(left, 0).Round(100*time.Millisecond))
+	case left <= 0:
+		add(HurdleRetrySlot, "entropy policy show",
+			"its backoff is over, but it is waiting for a retry slot: the policy's limit on concurrent retries has been reached")
+	case a != nil && a.End == EndSnoozed:
+		add(HurdleBackoff, "", "attempt %d snoozed %s; the next may start in %s", j.Attempt, a.Message, left.Round(100*time.Millisecond))
+	default:
+		add(HurdleBackoff, "", "attempt %d %s; the next may start after the backoff, in %s", j.Attempt, lastEnd(j), left.Round(100*time.Millisecond))
+	}
 }
 
 func (j *Job) explainScheduled(add func(code, fix, format string, args ...any), now time.Time) {

@@ -37,6 +37,13 @@ type ActorKind struct {
 	Deleted   bool `json:"deleted,omitempty"`
 }
 
+// SpecOf returns the kind's spec with the name and labels of one of its actors.
+func (k *ActorKind) SpecOf(actor *Job) JobSpec {
+	s := k.Spec
+	s.Name, s.Named, s.Labels, s.RetryOf = actor.Spec.Name, actor.Spec.Named, actor.Spec.Labels, actor.Spec.RetryOf
+	return s
+}
+
 // Entity implements [core.Document].
 func (k *ActorKind) Entity() (id string, version uint64) {
 	return core.Entity(KindActorKind, k.Tenant+"/"+k.Name), k.Version

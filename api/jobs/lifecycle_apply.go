@@ -173,8 +173,6 @@ func (j *Job) apply(e *JobEvent) {
 		j.applyMail(e)
 	case JobRequeued:
 		j.RetryAt = nil
-	case JobParked:
-		j.applyParked(e)
 	case JobCancelRequested:
 		j.CancelRequested = true
 		j.Message = a.Message

@@ -13,10 +13,9 @@ import (
 type Redefine struct{ Kind *ActorKind }
 
 func (c Redefine) decide(j *Job, now time.Time) (d Decision, _ error) {
-	k, next := c.Kind, c.Kind.Spec
+	k := c.Kind
 	if j.Spec.Named != nil && !j.State.Terminal() && (k.Owner != j.Principal || k.OwnedSince.After(j.OwnedSince())) {
-		next.Name, next.Named, next.Labels, next.RetryOf = j.Spec.Name, j.Spec.Named, j.Spec.Labels, j.Spec.RetryOf
-		change := changeBetween(&j.Spec, &next)
+		change := changeBetween(&j.Spec, new(k.SpecOf(j)))
 		d = one(JobEdited, now, JobAttrs{Spec: &change.Set, Clear: change.Clear, Principal: k.DefinedBy,
 			Actor: &actorlog.ActorAttrs{Takeover: &actorlog.Takeover{Owner: k.Owner, At: k.OwnedSince}}})
 	}

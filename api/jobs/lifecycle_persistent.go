@@ -89,7 +89,7 @@ func (j *Job) explainActorHeld(add func(code, fix, format string, args ...any)) 
 		return
 	}
 	add(HurdleHeld, "entropy release "+string(j.ID), "it has been held since %s, keeps its state and messages, and retries by itself%s",
-		plain.Stamp(*j.Actor.HeldSince), plain.Detail(cmp.Or(j.Actor.LastError, j.Message)))
+		plain.Stamp(*j.Actor.HeldSince), plain.Detail(j.Message))
 }
 
 // SkipMail rejects a waiting message of a persistent actor at its owner's request, and starts a new attempt.

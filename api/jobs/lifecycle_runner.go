@@ -38,7 +38,7 @@ func endRunner(events []JobEvent) []JobEvent {
 	case JobAttemptFailed:
 		last.Type, last.Attrs.RetryAt = JobFailed, nil
 	case JobLost, JobRetrying, JobPreempted:
-		return append(events, JobEvent{JobCanceled, last.TS, JobAttrs{Reason: ReasonCancel, Message: "it was stopped or lost; a new runner starts when one is needed"}})
+		return append(events, JobEvent{JobCanceled, last.TS, JobAttrs{Reason: ReasonCancel, Message: "it was stopped or lost, and is not retried"}})
 	}
 	return events
 }

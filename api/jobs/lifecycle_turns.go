@@ -56,7 +56,8 @@ type FailTurn struct {
 
 func (c FailTurn) decide(j *Job, now time.Time) (Decision, error) {
 	delay := cmp.Or(min(c.After, maxRetryAfter), c.Kind.Retry.Delay(j.Failures+1, string(j.ID)))
-	a := JobAttrs{Reason: ReasonExit, Message: plain.Cut(c.Message), Counted: CountFailure, RetryAt: new(now.Add(delay).Truncate(time.Millisecond))}
+	a := JobAttrs{Reason: ReasonExit, Message: "its turn failed", Counted: CountFailure, RetryAt: new(now.Add(delay).Truncate(time.Millisecond)),
+		Mail: &MailAttrs{Turn: &turnlog.Attrs{Error: plain.Cut(c.Message)}}} // the error may quote a message, so viewers must not see it
 	if c.Crashed {
 		a.Reason = ReasonLost
 	}
@@ -75,13 +76,16 @@ func (j *Job) applyTurns(e *JobEvent) {
 		if r.Progressed = false; j.Failures+j.Losses > 0 && a.LastError == "" {
 			r.Singly = min(j.Mail().Last, a.Gaps.Number(a.Gaps.Count(a.Through)+turnsPerBatch))
 		}
+	case JobParked:
+		j.applyParked(e)
+		return
 	case JobSlept:
 		a.WakeAfter = new(uint64)
 	case JobRetrying:
-		if j.State != Scheduled { // an attempt was lost or refused
+		if m == nil || m.Turn == nil { // an attempt was lost or refused
 			return
 		}
-		if j.Failures, j.Message, a.LastError = j.Failures+1, e.Attrs.Message, e.Attrs.Message; e.Attrs.Reason == ReasonLost {
+		if j.Failures, j.Message, a.LastError = j.Failures+1, e.Attrs.Message, m.Turn.Error; e.Attrs.Reason == ReasonLost {
 			r.Singly = a.Gaps.Next(j.Mail().Done)
 		}
 	case JobMessageReceived:

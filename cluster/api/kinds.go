@@ -70,8 +70,9 @@ func (s *Server) getNamedActor(w *response, r *http.Request) error {
 
 // visibleActor returns the newest job of a named actor. A job's token finds only the actors of a runner's kind.
 func (s *Server) visibleActor(ctx context.Context, tenant string, name jobs.ActorName) (*entropy.Job, error) {
-	if caller := callingJob(ctx); caller != nil && caller.RunnerOf() != name.Kind {
+	j, err := s.conf.Service.NamedActor(ctx, tenant, name)
+	if caller := callingJob(ctx); caller != nil && (caller.RunnerOf() != name.Kind || err == nil && s.actingFor(ctx, caller, j) == caller) {
 		return nil, entropy.Errorf(entropy.CodeNotFound, "actor %.330q is not served by job %s, whose token makes this request", name, caller.ID)
 	}
-	return s.conf.Service.NamedActor(ctx, tenant, name)
+	return j, err
 }

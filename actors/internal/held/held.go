@@ -98,7 +98,8 @@ func (g group) alarm(numbers []uint64) service.Alarm {
 	if slices.Sort(numbers); g.runner {
 		a := alarms.New(alarms.ActorsHeld, g.tenant+"/"+g.kind+"/", "the program of kind %s in tenant %s fails at its start; its actors keep their "+
 			"states and messages, and retries continue", g.kind, g.tenant)
-		a.Hint = fmt.Sprintf("see the error with entropy logs --stderr %d; after a fix, define the kind again, or retry at once with entropy release %[1]d", numbers[0])
+		a.Hint = fmt.Sprintf("see the error with entropy logs --stderr %d; after a fix, define the kind again, "+
+			"or retry at once with entropy release %[1]d", numbers[0])
 		return a
 	}
 	which := human.Count(len(numbers), "held actor")

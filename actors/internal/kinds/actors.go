@@ -152,5 +152,9 @@ func (s *Service) NamedActor(ctx context.Context, tenant string, name jobs.Actor
 	if id == "" {
 		return nil, cmp.Or[error](err, entropy.Errorf(entropy.CodeNotFound, "tenant %s has no actor %q", tenant, name))
 	}
-	return s.cfg.Jobs.Journal.Job(ctx, id)
+	j, err := s.cfg.Jobs.Journal.Job(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return Manager{s}.Current(j), nil
 }

@@ -65,8 +65,7 @@ func (m Manager) Current(j *entropy.Job) *entropy.Job {
 		return j
 	}
 	c := *j
-	c.Spec = k.Spec
-	c.Spec.Name, c.Spec.Named, c.Spec.Labels, c.Spec.RetryOf = j.Spec.Name, j.Spec.Named, j.Spec.Labels, j.Spec.RetryOf
+	c.Spec = k.SpecOf(j)
 	return &c
 }
 

@@ -23,19 +23,19 @@ type Call struct {
 	l       *Lender
 	r       *runner
 	request *jobs.LoanRequest
-	limit   time.Duration
+	granted int  // how many loans it got
 	asked   bool // Take was called
 	waits   bool // the last Take returned nothing
 }
 
-// Begin starts the call of a serving runner, whose turns have the given time limit. It returns nil if the runner has ended.
-func (l *Lender) Begin(id entropy.JobID, request *jobs.LoanRequest, limit time.Duration) *Call {
+// Begin starts the call of a serving runner. It returns nil if the runner has ended.
+func (l *Lender) Begin(id entropy.JobID, request *jobs.LoanRequest) *Call {
 	defer l.lock()()
 	r := l.runners[id]
 	if r == nil {
 		return nil
 	}
-	c, k := &Call{l: l, r: r, request: request, limit: limit}, r.kind
+	c, k := &Call{l: l, r: r, request: request}, r.kind
 	if r.seen, r.owesCall = l.now, false; request.Want > 0 {
 		k.tick(l.now)
 		if r.calls[request.Number] != nil { // its client has given up
@@ -50,6 +50,7 @@ func (l *Lender) Begin(id entropy.JobID, request *jobs.LoanRequest, limit time.D
 func (c *Call) End() {
 	defer c.l.lock()()
 	r := c.r
+	r.owesCall = r.owesCall || c.request.Queues && c.granted > 1
 	if r.seen = c.l.now; r.calls[c.request.Number] == c {
 		r.kind.tick(c.l.now)
 		if delete(r.calls, c.request.Number); r.kind.waiting() > 0 {
@@ -120,7 +121,7 @@ func (c *Call) Take() (o Offer) {
 		return Offer{End: true}
 	}
 	if o.Grants, o.Again = c.choose(); len(o.Grants) > 0 {
-		r.inherits, r.owesCall = false, r.owesCall || c.request.Queues && len(o.Grants) > 1
+		r.inherits, c.granted = false, len(o.Grants)
 		return o
 	}
 	if c.waits = true; k.changed == nil {
@@ -145,6 +146,7 @@ func (c *Call) choose() (grants []Grant, again time.Duration) {
 		want = 1
 	}
 	wait, yields := c.precedence()
+	terms := loan{call: c.request.Number, at: c.l.now, limit: c.l.cfg.TurnTimeout(r.job)}
 	for size := int64(0); len(grants) < want && size < maxBytes && !yields; {
 		a := c.next()
 		if a == nil || a.suspect() && len(grants) > 0 {
@@ -154,7 +156,8 @@ func (c *Call) choose() (grants []Grant, again time.Duration) {
 			return grants, left
 		}
 		c.l.withdraw(a)
-		r.lend(a, loan{call: c.request.Number, after: a.job.Mail().Done, at: c.l.now, limit: c.limit})
+		terms.after = a.job.Mail().Done
+		r.lend(a, terms)
 		if c.request.Single && r.own == "" {
 			r.own, r.boundAt, r.kind.bound[a.job.ID] = a.job.ID, c.l.now, r
 		}

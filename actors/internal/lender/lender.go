@@ -27,10 +27,12 @@ func KindOf(j *entropy.Job) Kind {
 
 // Config configures a [Lender]. Its functions must not block.
 type Config struct {
-	Clock    func() time.Duration // stops while the control plane does
-	Now      func() time.Time
-	Draining func(entropy.WorkerID) bool
-	Replan   func() // asks for a call of Plan
+	Clock       func() time.Duration // stops while the control plane does
+	Now         func() time.Time
+	TurnTimeout func(runner *entropy.Job) time.Duration // 0 means none
+	Preparing   func(runner *entropy.Job) bool          // its worker is fetching its files or building its environment
+	Withdrawn   func(entropy.WorkerID) bool             // the worker takes no new jobs
+	Replan      func()                                  // asks for a call of Plan
 }
 
 // Lender tracks the named actors that have messages, and the runners. It is safe for concurrent use.
@@ -71,6 +73,7 @@ type kind struct {
 	busy, ticked time.Duration
 	joined       time.Duration // the reading of busy when a runner last began to serve
 
+	blamed     int           // actors whose failure is being recorded
 	submitting int           // runners that are ordered, but not submitted yet
 	needed     time.Duration // when it last needed another runner
 	refusal    error         // why the last runner could not be submitted

@@ -30,6 +30,7 @@ const (
 
 	frozenAfter   = time.Second     // see jobs.LoanRequest.Queues
 	timeoutMargin = 5 * time.Second // how long a runner may take to report that a turn has timed out
+	startFactor   = 10              // a program may take this many times the timeout of a turn to start
 	orderRetry    = 2 * time.Second // after which an order that had no effect is repeated
 
 	// The time between two plans while actors wait for another runner, and while runners exist.
@@ -81,7 +82,7 @@ func (l *Lender) Plan() (p Plan) {
 			p.Start = append(p.Start, key)
 		}
 		switch {
-		case len(k.runners)+k.waiting()+k.submitting == 0 && !l.lendsToNobody(k):
+		case len(k.runners)+k.waiting()+k.submitting+k.blamed == 0:
 			delete(l.kinds, key)
 		case k.waiting() > 0 && slices.ContainsFunc(k.runners, func(r *runner) bool { return r.own != "" || r.takesAny() && k.starting() == 0 }):
 			p.Next = shortInterval
@@ -94,16 +95,6 @@ func (l *Lender) Plan() (p Plan) {
 		l.due = never
 	}
 	return p
-}
-
-// lendsToNobody reports whether a kind without runners and waiting actors still has one whose failure is being recorded.
-func (l *Lender) lendsToNobody(k *kind) bool {
-	for _, a := range l.actors {
-		if a.kind == k {
-			return true
-		}
-	}
-	return false
 }
 
 // Submitted reports the outcome of an order to start a runner.
@@ -146,15 +137,7 @@ func (r *runner) failsToStart() bool { return r.starts() && r.job.Failures > 0 }
 // review retires a runner and ends its loans, as far as that is due. It returns why the runner must be stopped, if so.
 func (l *Lender) review(r *runner) string {
 	if !r.job.Serving() {
-		switch {
-		case r.outdated:
-			return "its kind has changed"
-		case r.retired:
-			return "its worker was lost"
-		case r.job.State != entropy.Running && l.now-r.kind.needed >= idleTime:
-			return "no actor waits for it"
-		}
-		return ""
+		return l.reviewStart(r)
 	}
 	if !r.retired && l.dispensable(r) {
 		l.retire(r)
@@ -169,10 +152,33 @@ func (l *Lender) review(r *runner) string {
 			l.recall(a, crashStrikes)
 		}
 	}
-	if len(r.loans)+len(r.calls) == 0 && !r.inherits && l.now-max(r.seen, r.used) >= idleTime {
+	silence := idleTime
+	if limit := l.cfg.TurnTimeout(r.job); r.inherits {
+		silence = cmp.Or(limit, never-idleTime) + idleTime
+	}
+	if len(r.loans)+len(r.calls) == 0 && l.now-max(r.seen, r.used) >= silence {
 		why = cmp.Or(why, "it has stopped asking for messages")
 	}
 	return why
+}
+
+// reviewStart is review for a runner that has not asked for loans yet.
+func (l *Lender) reviewStart(r *runner) string {
+	switch limit := l.cfg.TurnTimeout(r.job); {
+	case r.outdated:
+		return "its kind has changed"
+	case r.retired:
+		return "its worker was lost"
+	case r.job.State != entropy.Running:
+		if l.now-r.kind.needed >= idleTime {
+			return "no actor waits for it"
+		}
+	case l.cfg.Preparing(r.job):
+		r.since = l.now
+	case limit > 0 && (l.now-r.since)/startFactor >= limit:
+		return fmt.Sprintf("its program did not ask for messages within %d times its run timeout", startFactor)
+	}
+	return ""
 }
 
 // expired reports whether a serving runner is due to be replaced.
@@ -191,7 +197,7 @@ func (l *Lender) dispensable(r *runner) bool {
 		idle = 0
 	}
 	switch {
-	case r.job.Lease == nil || l.cfg.Draining(r.job.Lease.WorkerID), idle >= idleTime:
+	case r.job.Lease == nil || l.cfg.Withdrawn(r.job.Lease.WorkerID), idle >= idleTime:
 		return true
 	case r.rival != NoRival && idle >= rivalledIdle, r.rival == RivalKind && l.now-r.since >= timeSlice && r.used > r.since:
 		return true

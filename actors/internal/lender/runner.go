@@ -20,7 +20,7 @@ type runner struct {
 	suspects int              // among its loans
 	calls    map[uint64]*Call // those that ask for loans, by number
 
-	since    time.Duration // when its job got its present state
+	since    time.Duration // when its job got its present state, or its program started
 	seen     time.Duration // when a call last began or ended
 	used     time.Duration // when it last had a loan
 	inherits bool          // it may have loans from before the control plane started
@@ -173,9 +173,10 @@ func (l *Lender) blame(a *actor, why string) {
 	l.withdraw(a)
 	nobody := &runner{job: new(entropy.Job), kind: a.kind, loans: map[*actor]bool{}}
 	nobody.lend(a, loan{after: after})
+	a.kind.blamed++
 	l.blamed = append(l.blamed, Failure{Job: a.job, After: after, Why: why, Done: func() {
 		defer l.lock()()
-		if a.runner == nobody {
+		if a.kind.blamed--; a.runner == nobody {
 			l.recall(a, 0)
 		}
 	}})

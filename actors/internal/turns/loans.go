@@ -43,7 +43,7 @@ func (s *Service) exchange(ctx context.Context, id entropy.JobID, r *jobs.LoanRe
 	if x.kind = s.cfg.Kinds.ServedBy(x.runner); x.kind == nil {
 		return reply, nil
 	}
-	if x.call = s.lender.Begin(id, r, x.kind.Spec.RunTimeout.D()); x.call == nil {
+	if x.call = s.lender.Begin(id, r); x.call == nil {
 		return reply, nil
 	}
 	defer x.call.End()

@@ -24,6 +24,8 @@ const (
 	hurdleRunner = "runner"
 	// longWait is how long an actor must have waited for a runner to raise an alarm.
 	longWait = time.Minute
+	// slowStart is how long an actor must have waited for its program's start before a caller is told of it.
+	slowStart = 10 * time.Second
 	// maxWaitingKinds bounds the kinds that one status examines, because each costs a scan of the workers and leases.
 	maxWaitingKinds = 20
 	quotedOutput    = 1024 // bytes of standard error that are searched for the last line
@@ -63,8 +65,9 @@ func (s *Service) describeBacklog(ctx context.Context, b *lender.Backlog) (h job
 		h.Text, h.Fix = fmt.Sprintf("its kind's program fails at its start, in runner %d", r.Number), fmt.Sprint("entropy logs --stderr ", r.Number)
 		return h, false
 	case r.Lease != nil:
-		h.Text, h.Fix = fmt.Sprintf("its kind's program is starting in runner %d, on worker %s", r.Number, r.Lease.WorkerID), fmt.Sprint("entropy logs --stderr ", r.Number)
-		return h, true
+		h.Text = fmt.Sprintf("its kind's program is still starting in runner %d, on worker %s", r.Number, r.Lease.WorkerID)
+		h.Fix = fmt.Sprint("entropy logs --stderr ", r.Number)
+		return h, b.Waited < slowStart
 	}
 	x, err := s.cfg.Explain(ctx, r.ID)
 	if err != nil || len(x.Causes) == 0 {
@@ -132,14 +135,18 @@ func (m Manager) WaitAlarms(ctx context.Context, tenant string) (all []service.A
 	return all
 }
 
-// Restart makes the runner of a named actor try again at once: it stops the one that has the actor's turn, without counting
-// a failure, and ends the backoff of one that fails at its start. It reports false if there is neither.
+// Restart makes the runner of a named actor try again at once. It stops the one that has the actor's turn or is starting
+// for it, without counting a failure, or else ends the backoff after a failed start. It reports false if there is neither.
 func (m Manager) Restart(ctx context.Context, j *entropy.Job) (bool, error) {
-	if runner, _ := m.lender.Find(j); runner != nil {
-		why := jobs.Cancel{Message: fmt.Sprintf("the turn of job %d was restarted", j.Number), Principal: core.PrincipalFrom(ctx).String()}
-		return true, m.stopRunner(ctx, runner.ID, why)
+	runner, b := m.lender.Find(j)
+	if runner == nil && turnbox.Waiting(j) > 0 && b.Starting != nil && b.Starting.State == entropy.Running {
+		runner = b.Starting
 	}
-	return m.EndBackoff(ctx, j)
+	if runner == nil {
+		return m.EndBackoff(ctx, j)
+	}
+	why := jobs.Cancel{Message: fmt.Sprintf("the turn of job %d was restarted", j.Number), Principal: core.PrincipalFrom(ctx).String()}
+	return true, m.stopRunner(ctx, runner.ID, why)
 }
 
 // EndBackoff starts the runner of a named actor's kind at once, if its program has failed at its start, and reports whether so.

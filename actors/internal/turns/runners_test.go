@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -25,6 +26,7 @@ type program struct {
 	mu      sync.Mutex
 	runners []entropy.JobID
 	fails   bool // at its start
+	hangs   bool // likewise
 }
 
 // withProgram runs f while a worker runs the runners of the kind "k".
@@ -65,8 +67,8 @@ func (p *program) block(a *turnlab.Attempt, d time.Duration) bool {
 func (p *program) run(a *turnlab.Attempt) int {
 	p.mu.Lock()
 	p.runners = append(p.runners, a.JobID)
-	fails := p.fails
-	if p.mu.Unlock(); !p.block(a, startTime) || fails {
+	fails, hangs := p.fails, p.hangs
+	if p.mu.Unlock(); !p.block(a, startTime) || fails || hangs && !p.block(a, 24*time.Hour) {
 		return 1
 	}
 	for call := (jobs.LoanRequest{Want: 256, Queues: true}); ; call.Number++ {
@@ -241,6 +243,25 @@ func TestFailingStartBacksOffUntilNobodyWaits(t *testing.T) {
 		p.Want(err, "")
 		if p.Pass(time.Minute); p.unfinished() != 0 {
 			t.Error("the runner is still retried")
+		}
+	})
+}
+
+func TestStartThatHangsIsStopped(t *testing.T) {
+	withProgram(t, func(p *program) {
+		p.Want(p.DefineKind(p.stopped, "k", entropy.JobSpec{Command: []string{"true"}, RunTimeout: entropy.Duration(2 * time.Second)}), "")
+		p.mu.Lock()
+		p.hangs = true
+		p.mu.Unlock()
+		r, err := p.SendNamed(p.stopped, jobs.NamedMessage{To: named("a"), Body: []byte("1"), Wait: entropy.Duration(15 * time.Second)})
+		if p.Want(err, ""); !strings.Contains(r.Obstacle, "still starting") {
+			t.Errorf("the caller is told %q", r.Obstacle)
+		}
+		p.mu.Lock()
+		p.hangs = false
+		p.mu.Unlock()
+		if took := p.ask("a", "1"); took > 6*time.Second {
+			t.Errorf("the reply took %s more", took)
 		}
 	})
 }

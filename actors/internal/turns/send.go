@@ -88,7 +88,8 @@ func (m Manager) Send(ctx context.Context, to entropy.JobID, out jobs.Outgoing) 
 }
 
 // send stores a caller's message in the job that find returns. It reports false for a repeat. The asker may be nil.
-func (s *Service) send(ctx context.Context, m *jobs.NamedMessage, asker *turnbox.Asker, find func() (entropy.JobID, error)) (turnbox.Receipt, bool, error) {
+func (s *Service) send(ctx context.Context, m *jobs.NamedMessage, asker *turnbox.Asker, find func() (entropy.JobID, error),
+) (turnbox.Receipt, bool, error) {
 	body, err := jobs.CompactMail(m.Body)
 	if err == nil && len(m.Key) > jobs.MaxMailKey {
 		err = entropy.Errorf(entropy.CodeInvalid, "the key has %d bytes, at most %d are allowed", len(m.Key), jobs.MaxMailKey)

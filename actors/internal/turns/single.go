@@ -39,9 +39,6 @@ func (s *Service) CommitTurns(ctx context.Context, runner entropy.JobID, c jobs.
 		}
 	}
 	reply, err := s.exchange(ctx, runner, &r)
-	for r.Commits = nil; err == nil && r.Want > 0 && len(reply.Loans) == 0 && !reply.End; {
-		reply, err = s.exchange(ctx, runner, &r)
-	}
 	if first {
 		batch.Actor.Kind, batch.Tenant = reply.Kind, reply.Tenant
 	}

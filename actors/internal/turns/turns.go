@@ -42,6 +42,7 @@ type Config struct {
 	Room     func(ctx context.Context, n int) error // fails if n bytes would take the space of the jobs' own records
 	Start    func(ctx context.Context, parent *entropy.Job, child entropy.Submission) error
 	Worker   func(entropy.WorkerID) (entropy.WorkerInfo, bool)
+	Phase    func(*jobs.Lease) jobs.Phase
 	Rivals   func(context.Context) (map[entropy.JobID]lender.Rival, error)
 	Explain  func(context.Context, entropy.JobID) (entropy.Explanation, error)
 	Log      func(context.Context, entropy.LogQuery) (entropy.LogChunk, error)
@@ -68,7 +69,14 @@ type Manager struct{ *Service }
 func New(cfg Config) Manager {
 	s := &Service{cfg: cfg}
 	s.lender = lender.New(lender.Config{Clock: cfg.Clock, Now: cfg.Now,
-		Draining: func(id entropy.WorkerID) bool { w, _ := cfg.Worker(id); return w.Draining },
+		Withdrawn: func(id entropy.WorkerID) bool { w, known := cfg.Worker(id); return known && !w.Schedulable() },
+		Preparing: func(j *entropy.Job) bool { return cfg.Phase(j.Lease) != "" },
+		TurnTimeout: func(j *entropy.Job) time.Duration {
+			if k := cfg.Kinds.Of(j); k != nil {
+				return k.Spec.RunTimeout.D()
+			}
+			return 0
+		},
 		Replan: func() {
 			if keeper := s.keeper.Load(); keeper != nil {
 				keeper.Tell(replan{})

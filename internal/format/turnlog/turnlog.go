@@ -26,6 +26,7 @@ type Record struct {
 type Attrs struct {
 	Origin    *Origin    `json:"origin,omitempty"`    // message_received, unless the message came from outside
 	Commit    *Commit    `json:"commit,omitempty"`    // turns_committed
+	Error     string     `json:"error,omitempty"`     // retrying: why the turn failed
 	Delivered []EffectID `json:"delivered,omitempty"` // effects_delivered
 }
 
