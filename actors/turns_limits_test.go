@@ -21,28 +21,25 @@ func lastTurn(number uint64, effects ...jobs.TurnEffect) jobs.TurnCommit {
 
 // A send to a new actor waits for the tenant's quota, and its finished sender succeeds only after the delivery.
 func TestTurnSendWaitsForQuota(t *testing.T) {
-	for _, limit := range []service.TenantPolicy{{MaxQueued: 1}, {MaxStorage: entropy.Bytes(1)}} {
-		inTurnLab(t, 1, func(l *turnLab) {
-			l.submit(entropy.JobSpec{})
-			h := l.w.run()
-			_, err := l.sys.AppendLog(l.w.ctx, jobs.LogUpload{JobID: h.JobID, AssignmentID: h.AssignmentID, Stream: "stdout"}, []byte("output"))
-			l.wantCode(err, "")
-			l.w.complete(h, jobs.OutcomeSucceeded)
-			id := l.tellNamed("a", "1")
-			l.submit(entropy.JobSpec{Require: map[string]string{"no": "worker"}})
-			l.limit(jobs.DefaultTenant, limit)
-			l.turns("a", lastTurn(1, sendTo("b", "2")), "")
-			l.pass(time.Minute)
-			status, err := l.sys.Status(context.Background())
-			if l.want(id, entropy.Scheduled); !strings.Contains(fmt.Sprint(status.Alarms), "wait for delivery") {
-				t.Errorf("alarms: %s; error %v", status.Alarms, err)
-			}
-			l.limit(jobs.DefaultTenant, service.TenantPolicy{MaxQueued: 10})
-			l.pass(time.Minute)
-			l.next("b", "1:2")
-			l.want(id, entropy.Succeeded)
-		})
-	}
+	inTurnLab(t, 1, func(l *turnLab) {
+		l.submit(entropy.JobSpec{})
+		h := l.w.run()
+		_, err := l.sys.AppendLog(l.w.ctx, jobs.LogUpload{JobID: h.JobID, AssignmentID: h.AssignmentID, Stream: "stdout"}, []byte("output"))
+		l.wantCode(err, "")
+		l.w.complete(h, jobs.OutcomeSucceeded)
+		id := l.tellNamed("a", "1")
+		l.limit(jobs.DefaultTenant, service.TenantPolicy{MaxStorage: entropy.Bytes(1)})
+		l.turns("a", lastTurn(1, sendTo("b", "2")), "")
+		l.pass(time.Minute)
+		status, err := l.sys.Status(context.Background())
+		if l.want(id, entropy.Scheduled); !strings.Contains(fmt.Sprint(status.Alarms), "wait for delivery") {
+			t.Errorf("alarms: %s; error %v", status.Alarms, err)
+		}
+		l.limit(jobs.DefaultTenant, service.TenantPolicy{MaxQueued: 10})
+		l.pass(time.Minute)
+		l.next("b", "1:2")
+		l.want(id, entropy.Succeeded)
+	})
 }
 
 func TestTurnThatFinishesLearnsOfARefusedChild(t *testing.T) {

@@ -44,6 +44,13 @@ func (l kindLab) startActor() (entropy.Held, *entropy.Client) {
 	return held, l.dial(token)
 }
 
+// runTurns commits the next loan of a runner.
+func (l kindLab) runTurns(held entropy.Held, runner *entropy.Client, c jobs.TurnCommit) {
+	reply, err := runner.ExchangeLoans(l.t.Context(), held.JobID, jobs.LoanRequest{Want: 1})
+	l.must(err)
+	l.ok(runner.ExchangeLoans(l.t.Context(), held.JobID, jobs.LoanRequest{Commits: []jobs.LoanCommit{{Loan: reply.Loans[0].ID, Commit: c}}}))
+}
+
 // sees reports whether a user finds text in the kinds, jobs or events.
 func (l kindLab) sees(user, text string) bool {
 	c, ctx := l.as[user], l.t.Context()
@@ -51,9 +58,11 @@ func (l kindLab) sees(user, text string) bool {
 	l.must(err)
 	page, err := c.Jobs(ctx, entropy.JobFilter{})
 	l.must(err)
+	actors, err := c.Jobs(ctx, entropy.JobFilter{Labels: map[string]string{jobs.LabelKind: "account"}})
+	l.must(err)
 	events, err := c.Events(ctx, entropy.EventFilter{Limit: 1000})
 	l.must(err)
-	all, err := json.Marshal([]any{kinds, page, events})
+	all, err := json.Marshal([]any{kinds, page, actors, events})
 	l.must(err)
 	return strings.Contains(string(all), text)
 }
@@ -106,32 +115,51 @@ func TestKindTakeover(t *testing.T) {
 		t.Errorf("the former owner's attempt or variables are still accessible: %v", err)
 	}
 	l.end(held, jobs.Completion{Outcome: jobs.OutcomeStopped, Reason: entropy.ReasonPreempt})
-	_, current := l.startActor()
+	held, current := l.startActor()
 	if batch, err := current.CommitTurns(ctx, held.JobID, jobs.TurnCommit{}); err != nil || len(batch.Messages) != 1 {
-		t.Errorf("the next attempt gets %+v, %v", batch, err)
+		t.Errorf("the next runner gets %+v, %v", batch, err)
 	}
-	if page, err := l.as["heir"].Jobs(ctx, entropy.JobFilter{User: "heir"}); err != nil || len(page.Jobs) != 1 || page.Jobs[0].Spec.Env["KEY"] != "of-heir" {
+	if page, err := l.as["heir"].Jobs(ctx, entropy.JobFilter{User: "heir", Name: "account/ann"}); err != nil || len(page.Jobs) != 1 || page.Jobs[0].Spec.Env["KEY"] != "of-heir" {
 		t.Errorf("the heir's jobs: %+v, %v", page, err)
 	}
 }
 
-func TestKindSleepersAreNotQueued(t *testing.T) {
-	l, ctx := newKindLab(t), t.Context()
+func TestActorsAreNotQueued(t *testing.T) {
+	l := newKindLab(t)
 	limit(service.TenantPolicy{MaxQueued: 1})(l.admissionLab)
-	l.ok(l.send(l.root(), "ann"))
-	held, actor := l.startActor()
-	l.ok(actor.CommitTurns(ctx, held.JobID, jobs.TurnCommit{}))
-	l.ok(actor.CommitTurns(ctx, held.JobID, jobs.TurnCommit{Turns: []jobs.TurnResult{{Number: 1}}}))
-	l.end(held, jobs.Completion{Outcome: jobs.OutcomeFailed, Reason: entropy.ReasonExit, ExitCode: new(jobs.ExitSnooze), Snooze: true})
-	for range 2 {
-		id, err := l.send(l.root(), "ben")
-		l.must(err)
-		if _, err := l.send(l.root(), "cem"); err == nil || !strings.Contains(err.Error(), "has 1 queued") {
-			t.Errorf("an actor above the quota: %v", err)
+	for _, name := range []string{"ann", "ben", "cem"} {
+		l.ok(l.send(l.root(), name))
+	}
+	l.startActor()
+	l.stop()
+	l.start()
+	l.ok(entropy.Spawn(t.Context(), l.root(), entropy.JobSpec{Tenant: "blue", Command: []string{"true"}}))
+}
+
+// A runner reads the actors of its kind and their children, and nothing else.
+func TestRunnerTokenReachesItsKind(t *testing.T) {
+	l, ctx := newKindLab(t), t.Context()
+	own, err := l.send(l.as["owner"], "ann")
+	l.must(err)
+	held, runner := l.startActor()
+	l.runTurns(held, runner, jobs.TurnCommit{Turns: []jobs.TurnResult{{Number: 1,
+		Effects: []jobs.TurnEffect{{Start: "child", Spec: &entropy.JobSpec{Command: []string{"true"}}}}}}})
+	l.startJob()
+	l.add("owner", entropy.Submission{ID: "plain", Spec: entropy.JobSpec{Command: []string{"true"}}, Hold: true})
+	other, err := l.as["owner"].SendNamed(ctx, jobs.NamedMessage{To: jobs.ActorName{Kind: "other", Name: "ann"}, Body: []byte("1"),
+		Define: &entropy.JobSpec{Command: []string{"true"}}})
+	l.must(err)
+	for id, may := range map[entropy.JobID]bool{own: true, "child": true, "plain": false, other.JobID: false} {
+		if _, err := runner.Job(ctx, id); (err == nil) != may {
+			t.Errorf("reading %s: %v", id, err)
 		}
-		l.ok(l.root().Cancel(ctx, id, entropy.Operation{}))
-		l.stop()
-		l.start()
+	}
+	_, single := runner.Cancel(ctx, own, entropy.Operation{})
+	_, bulk := runner.Bulk(ctx, entropy.BulkRequest{Verb: entropy.VerbCancel, IDs: []entropy.JobID{own}})
+	_, found := runner.NamedActor(ctx, "", jobs.ActorName{Kind: "other", Name: "ann"})
+	page, err := runner.Jobs(ctx, entropy.JobFilter{Parent: own})
+	if single == nil || bulk == nil || found == nil || err != nil || len(page.Jobs) != 1 {
+		t.Errorf("canceling its actor: %v, %v; finding another kind's: %v; listing children: %+v, %v", single, bulk, found, page.Jobs, err)
 	}
 }
 
@@ -166,10 +194,10 @@ func TestPersistentTokenReachesItsOwnersActors(t *testing.T) {
 func TestTurnDataIsHiddenFromViewers(t *testing.T) {
 	l := newKindLab(t)
 	l.ok(l.send(l.as["owner"], "ann"))
-	held, actor := l.startActor()
-	private := []byte(`"confidential"`)
-	l.ok(actor.CommitTurns(t.Context(), held.JobID,
-		jobs.TurnCommit{Turns: []jobs.TurnResult{{Number: 1, Reply: private, Finish: private}}, Error: "confidential"}))
+	l.ok(l.send(l.as["owner"], "ann"))
+	held, runner := l.startActor()
+	l.runTurns(held, runner, jobs.TurnCommit{Turns: []jobs.TurnResult{{Number: 1, Reply: []byte(`"confidential"`)}},
+		Error: "confidential", RetryAfter: new(entropy.Duration(time.Hour))})
 	for user, want := range map[string]bool{"owner": true, "viewer": false, "stranger": false} {
 		j, _ := l.as[user].NamedActor(t.Context(), "blue", jobs.ActorName{Kind: "account", Name: "ann"})
 		if l.sees(user, "confidential") && !want || (j != nil && (j.Actor.LastError != "" || j.Actor.Turns != nil)) != want {
@@ -193,7 +221,7 @@ func TestMessageKeysExpire(t *testing.T) {
 	sendAfter(0, 1)
 	sendAfter(31, 1)
 	held, actor := l.startActor()
-	l.ok(actor.CommitTurns(ctx, held.JobID, jobs.TurnCommit{Turns: []jobs.TurnResult{{Number: 1, Finish: []byte("1")}}}))
+	l.runTurns(held, actor, jobs.TurnCommit{Turns: []jobs.TurnResult{{Number: 1}}})
 	sendAfter(29, 1)
 	sendAfter(31, 2)
 }

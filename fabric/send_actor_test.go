@@ -120,10 +120,7 @@ func (l sendLab) received(name string) uint64 {
 // handle runs the first turn of the only waiting actor.
 func (l sendLab) handle(result jobs.TurnResult) {
 	held, actor := l.startActor()
-	reply, err := actor.ExchangeLoans(l.t.Context(), held.JobID, jobs.LoanRequest{Want: 1})
-	l.must(err)
-	commit := jobs.LoanCommit{Loan: reply.Loans[0].ID, Commit: jobs.TurnCommit{Turns: []jobs.TurnResult{result}}}
-	l.ok(actor.ExchangeLoans(l.t.Context(), held.JobID, jobs.LoanRequest{Commits: []jobs.LoanCommit{commit}}))
+	l.runTurns(held, actor, jobs.TurnCommit{Turns: []jobs.TurnResult{result}})
 }
 
 // An ask whose turn fails leaves a dead letter that does not quote the error, and its replay runs the turn again.

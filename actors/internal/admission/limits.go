@@ -64,7 +64,7 @@ func (r *Request) reserve(ctx context.Context, g *jobs.Group, tickets Tickets, k
 		if t := tickets[id]; t != nil {
 			jobs += t.extra
 		}
-		if policy.Tenants[rights.Tenant(spec)].MaxQueued > 0 {
+		if policy.Tenants[rights.Tenant(spec)].MaxQueued > 0 && spec.Named == nil { // a named actor is never queued
 			claims = append(claims, claim{id, rights.Tenant(spec), jobs})
 		}
 		if last != nil && spec.Array != nil && arrayOf(last) == arrayOf(spec) && reflect.DeepEqual(last.Project, spec.Project) {
