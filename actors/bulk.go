@@ -165,13 +165,6 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 	return entropy.BulkReply{Matched: int64(len(items) + unmade), Items: items, Next: next}, nil
 }
 
-// sparesNamed reports whether a request by filter leaves out named actors. A cancel or a retry does, unless the filter has
-// their kind, name or number, because it would remove or bring back their state.
-func sparesNamed(r *entropy.BulkRequest) bool {
-	f := &r.Filter
-	return (r.Verb == entropy.VerbCancel || r.Verb == entropy.VerbRetry) && f.Labels[apijobs.LabelKind] == "" && f.Name == "" && f.Number == 0
-}
-
 // countSelected counts the stored jobs that a request by filter would act on.
 func (s *System) countSelected(ctx context.Context, r *entropy.BulkRequest) (int64, error) {
 	f := r.Selected()
@@ -179,7 +172,7 @@ func (s *System) countSelected(ctx context.Context, r *entropy.BulkRequest) (int
 	if err == nil {
 		n, err = s.jobs.CountLatest(ctx, f, n)
 	}
-	if err != nil || !sparesNamed(r) && r.Verb != entropy.VerbRetry {
+	if err != nil || r.Verb != entropy.VerbRetry {
 		return n, err
 	}
 	f.Search, f.OmitEnv = f.Search+" "+apijobs.LabelKind+"=", true
@@ -207,23 +200,16 @@ func (s *System) spareNamed(ctx context.Context, r *entropy.BulkRequest, selecte
 }
 
 // selectsJob reports whether a request acts on a job that its filter matches. If not, the error is the reason to report, if any.
+// A retry brings back only the actors that the filter names.
 func (s *System) selectsJob(ctx context.Context, r *entropy.BulkRequest, j *entropy.Job) (bool, error) {
-	var what string
-	switch {
-	case j.Spec.Named == nil:
-		return true, nil
-	case r.Verb == entropy.VerbRetry && j.State.Terminal() && r.Filter.Number == 0:
-		if latest, err := s.checkLatest(ctx, j); !latest || !sparesNamed(r) {
-			return latest, err
-		}
-		what = "brought back"
-	case r.Verb == entropy.VerbCancel && !j.State.Terminal() && sparesNamed(r):
-		what = "canceled, because it would lose its state"
-	default:
+	if r.Verb != entropy.VerbRetry || !removed(j) || r.Filter.Number != 0 {
 		return true, nil
 	}
-	return false, entropy.Errorf(entropy.CodeConflict, "actor %q was not %s; select it by name, or by the label %s=%s",
-		j.Spec.Named, what, apijobs.LabelKind, j.Spec.Named.Kind)
+	if latest, err := s.checkLatest(ctx, j); !latest || r.Filter.NamesActors() {
+		return latest, err
+	}
+	return false, entropy.Errorf(entropy.CodeConflict, "actor %q was not brought back; select it by name, or by the label %s=%s",
+		j.Spec.Named, apijobs.LabelKind, j.Spec.Named.Kind)
 }
 
 // bulkItems applies a request's verb to each job separately.

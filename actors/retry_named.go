@@ -22,17 +22,24 @@ func (s *System) revive(ctx context.Context, old *entropy.Job) (*entropy.Job, er
 	return s.jobs.Find(ctx, id)
 }
 
-// retryTurn ends an unfinished named actor's backoff, or restarts its turn.
-func (s *System) retryTurn(ctx context.Context, j *entropy.Job, op entropy.Operation) (*entropy.Job, error) {
+// retryTurn ends an unfinished named actor's backoff, or restarts its turn. The Message of the result says which.
+func (s *System) retryTurn(ctx context.Context, j *entropy.Job, op entropy.Operation) (_ *entropy.Job, err error) {
+	var done string
 	if j.State == entropy.Retrying && !j.Held {
-		return s.operate(ctx, &jobOperation{j.ID, op, "retry", jobs.Unhold{Operation: op.ID, Principal: core.PrincipalFrom(ctx).String()}})
+		done = "its backoff has ended, so its turn runs again now"
+		j, err = s.operate(ctx, &jobOperation{j.ID, op, "retry", jobs.Unhold{Operation: op.ID, Principal: core.PrincipalFrom(ctx).String()}})
+	} else {
+		done, err = s.turns.Restart(ctx, j)
 	}
-	restarted, err := s.turns.Restart(ctx, j)
-	if err == nil && !restarted {
+	if err != nil {
+		return nil, err
+	} else if done == "" {
 		return nil, entropy.Errorf(entropy.CodeConflict, "the named actor %q has no turn that is running or has failed", j.Spec.Named).
 			WithHint("see what it waits for with: entropy explain %d", j.Number)
 	}
-	return j, err
+	j = new(*j)
+	j.Message = done
+	return j, nil
 }
 
 // checkNotReplacement refuses to retry an idle actor that has taken the name of a canceled one. It has no turn to restart,

@@ -213,7 +213,7 @@ func (s *System) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage
 	if f.Number != 0 {
 		return s.numbered(ctx, &f)
 	}
-	page, err := s.Latest(ctx, f, s.cfg.Journal.Jobs)
+	page, err := s.Latest(ctx, f.Listed(), s.cfg.Journal.Jobs)
 	for i, j := range page.Jobs {
 		page.Jobs[i] = s.withProgress(j)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// tally counts the jobs by state, and the events committed since startup. It is safe for concurrent use.
+// tally counts the jobs by state, except unfinished named actors, and the events committed since startup. It is safe for concurrent use.
 type tally struct {
 	mu     sync.Mutex
 	states map[entropy.State]int64
@@ -57,10 +57,12 @@ func (t *tally) add(ch *core.Change) {
 		return
 	}
 	b, known := ch.Before.(*entropy.Job)
-	if known && b.State != "" {
+	if known && b.State != "" && !b.LiveActor() {
 		t.states[b.State]--
 	}
-	t.states[j.State]++
+	if !j.LiveActor() {
+		t.states[j.State]++
+	}
 	if j.State == entropy.Succeeded && (!known || b.State != j.State) {
 		if a := j.LastAttempt(); a != nil && a.Late {
 			t.late++

@@ -111,7 +111,10 @@ func (r *BulkRequest) Validate() error {
 
 // Selected returns the filter, with the verb's default states filled in if it names none.
 func (r *BulkRequest) Selected() JobFilter {
-	f := r.Filter
+	f := r.Filter.Listed()
+	if r.Verb == VerbCancel { // even a held actor would lose its state
+		f.OmitActors = !f.NamesActors()
+	}
 	switch {
 	case len(f.States) > 0:
 	case r.Verb == VerbRetry:
@@ -123,6 +126,22 @@ func (r *BulkRequest) Selected() JobFilter {
 	return f
 }
 
+// NamesActors reports whether the filter has a name, a number or the label of a kind.
+func (f *JobFilter) NamesActors() bool {
+	return f.Labels[LabelKind] != "" || f.Name != "" || f.Number != 0
+}
+
+// Listed returns the filter that a user's listing applies. It omits unfinished named actors unless it names them or asks
+// for held jobs, so that canceling the listed jobs deletes no state.
+func (f *JobFilter) Listed() JobFilter {
+	listed := *f
+	listed.OmitActors = !f.NamesActors() && !f.Held
+	return listed
+}
+
+// LiveActor reports whether j is an unfinished named actor. Counts of jobs by state omit those.
+func (j *Job) LiveActor() bool { return j.Spec.Named != nil && !j.State.Terminal() }
+
 // Selects reports whether the filter selects j.
 func (f *JobFilter) Selects(j *Job) bool {
 	for k, v := range f.Labels {
@@ -132,6 +151,8 @@ func (f *JobFilter) Selects(j *Job) bool {
 	}
 	switch {
 	case f.Array != "" && (j.Spec.Array == nil || j.Spec.Array.Of != f.Array), f.Held && (!j.Held && !j.ActorHeld() || j.State.Terminal()):
+		return false
+	case f.OmitActors && j.LiveActor():
 		return false
 	case f.Parent != "" && f.Parent != j.Parent(), f.Ancestor != "" && !slices.Contains(j.Ancestors(), f.Ancestor):
 		return false
@@ -203,6 +224,8 @@ type JobFilter struct {
 	Limit  int    `json:"limit,omitempty"`  // jobs per page; 0 means 100, at most MaxBatch
 	Cursor string `json:"cursor,omitempty"` // Next from the previous page
 
+	// OmitActors leaves out unfinished named actors. The control plane sets it; see [JobFilter.Listed].
+	OmitActors bool `json:"-"`
 	// OmitEnv lets a listing leave out Spec.Env, which is often most of a job.
 	OmitEnv bool `json:"-"`
 	// Fold shortens a listing of array members. Members on one page that have never started, and have the same state,

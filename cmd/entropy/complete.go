@@ -99,6 +99,9 @@ func jobNames(ctx context.Context, s cli.Client, word string) (all []string, err
 	if n, err := strconv.ParseUint(word, 10, 63); err == nil && n > 0 { // the Search filter does not match job numbers
 		filters = append(filters, entropy.JobFilter{OmitEnv: true, Number: n, Limit: 1}, entropy.JobFilter{OmitEnv: true, Limit: 200})
 	}
+	if kind, _, ok := strings.Cut(word, "/"); ok { // other listings omit named actors
+		filters = append(filters, entropy.JobFilter{OmitEnv: true, Search: word, Labels: map[string]string{jobs.LabelKind: kind}, Limit: 50})
+	}
 	seen := map[string]bool{"": true}
 	offer := func(ref, about string) {
 		if !seen[ref] && strings.HasPrefix(ref, word) && ref == cli.Printable(ref) {

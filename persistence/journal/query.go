@@ -108,6 +108,9 @@ func (q query) inState(s entropy.State) query {
 
 func ceilMilli(t time.Time) int64 { return t.Add(time.Millisecond - 1).UnixMilli() }
 
+// isLiveActor is [entropy.Job.LiveActor] for the job j.
+const isLiveActor = "(+j.finished_ms IS NULL AND instr(ifnull(j.grp, ''), ' " + jobs.LabelKind + "=') AND +j.id GLOB 'actor-*')"
+
 // filterQuery returns the query for all of a filter's conditions except its states.
 func filterQuery(f *entropy.JobFilter) query {
 	q := query{from: "job j", where: "true", ordinal: "j.ordinal", high: math.MaxInt64}
@@ -144,6 +147,9 @@ func filterQuery(f *entropy.JobFilter) query {
 	}
 	if f.Held {
 		q.and("+j.held = ? AND +j.finished_ms IS NULL", true)
+	}
+	if f.OmitActors {
+		q.and("NOT " + isLiveActor)
 	}
 	if f.Tenant != "" {
 		q.and("+j.tenant = ?", f.Tenant)

@@ -286,14 +286,19 @@ func docs[T any](ctx context.Context, r *Reader, kind string) (all []*T, err err
 	return all, err
 }
 
-// Counts returns how many jobs are in each state; states without jobs are absent.
+// Counts returns how many jobs are in each state, except unfinished named actors. States without jobs are absent.
 func (r *Reader) Counts(ctx context.Context) (map[entropy.State]int64, error) {
 	counts := make(map[entropy.State]int64)
 	err := r.with(ctx, func(c *conn) error {
 		const sql = `SELECT state, count(*) FROM job WHERE state NOT IN ('assigned', 'running') GROUP BY state
-			UNION ALL SELECT j.state, count(*) FROM lease l CROSS JOIN job j USING (ordinal) GROUP BY j.state`
+			UNION ALL SELECT j.state, count(*) FROM lease l CROSS JOIN job j USING (ordinal) GROUP BY j.state
+			UNION ALL SELECT j.state, -count(*) FROM job_label t CROSS JOIN job j USING (ordinal)
+				WHERE t.key = '` + jobs.LabelKind + `' AND ` + isLiveActor + ` GROUP BY j.state`
 		return c.each(ctx, sql, nil, func(row []driver.Value) error {
-			counts[entropy.State(str(row[0]))] = num(row[1])
+			state := entropy.State(str(row[0]))
+			if counts[state] += num(row[1]); counts[state] == 0 {
+				delete(counts, state)
+			}
 			return nil
 		})
 	})

@@ -69,3 +69,23 @@ func TestForgetMessageKeysInPages(t *testing.T) {
 		t.Errorf("forgot %d keys and %d other records; error %v", keys, others, err)
 	}
 }
+
+// Counts, and listings that ask for it, omit a named actor until it ends.
+func TestUnfinishedActorsAreNotCounted(t *testing.T) {
+	j, k, s, ctx := open(t, Config{}), newTracker("actor-a"), spec(), t.Context()
+	must(t, j, newTracker("plain").submit(t, s))
+	s.Actor, s.Persistent, s.Named, s.Labels = true, true, &jobs.ActorName{Kind: "k", Name: "a"}, map[string]string{jobs.LabelKind: "k"}
+	must(t, j, k.submit(t, s))
+	check := func(want int) {
+		t.Helper()
+		counts, err1 := j.Counts(ctx)
+		listed, err2 := j.Jobs(ctx, entropy.JobFilter{OmitActors: true})
+		all, err3 := j.Jobs(ctx, entropy.JobFilter{})
+		if err := errors.Join(err1, err2, err3); err != nil || len(counts) != want || len(listed.Jobs) != want || len(all.Jobs) != 2 {
+			t.Errorf("want %d jobs: counts %v, %d listed of %d; error %v", want, counts, len(listed.Jobs), len(all.Jobs), err)
+		}
+	}
+	check(1)
+	must(t, j, k.change(t, jobs.Cancel{}))
+	check(2)
+}

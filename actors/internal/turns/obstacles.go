@@ -136,17 +136,20 @@ func (m Manager) WaitAlarms(ctx context.Context, tenant string) (all []service.A
 }
 
 // Restart makes the runner of a named actor try again at once. It stops the one that has the actor's turn or is starting
-// for it, without counting a failure, or else ends the backoff after a failed start. It reports false if there is neither.
-func (m Manager) Restart(ctx context.Context, j *entropy.Job) (bool, error) {
+// for it, without counting a failure, or else ends the backoff after a failed start. It returns what it has done, or "".
+func (m Manager) Restart(ctx context.Context, j *entropy.Job) (string, error) {
 	runner, b := m.lender.Find(j)
 	if runner == nil && turnbox.Waiting(j) > 0 && b.Starting != nil && b.Starting.State == entropy.Running {
 		runner = b.Starting
 	}
-	if runner == nil {
-		return m.EndBackoff(ctx, j)
+	if runner != nil {
+		why := jobs.Cancel{Message: fmt.Sprintf("the turn of job %d was restarted", j.Number), Principal: core.PrincipalFrom(ctx).String()}
+		return fmt.Sprintf("runner %d is stopped, and its turn runs again in another", runner.Number), m.stopRunner(ctx, runner.ID, why)
 	}
-	why := jobs.Cancel{Message: fmt.Sprintf("the turn of job %d was restarted", j.Number), Principal: core.PrincipalFrom(ctx).String()}
-	return true, m.stopRunner(ctx, runner.ID, why)
+	if ended, err := m.EndBackoff(ctx, j); !ended || err != nil {
+		return "", err
+	}
+	return "the backoff of its kind's runner has ended, so the program starts again now", nil
 }
 
 // EndBackoff starts the runner of a named actor's kind at once, if its program has failed at its start, and reports whether so.

@@ -17,6 +17,9 @@ import (
 // Jobs lists jobs sorted by number, name, state, owner or duration. A leading "-" reverses the order, and "" means
 // newest first. With collapse, an array is listed as one row if any of its members matches.
 func (o *Overview) Jobs(ctx context.Context, f entropy.JobFilter, order string, collapse bool) (page entropy.JobPage, err error) {
+	if !collapse || !f.Group || len(f.States) > 0 { // a kind's row leads to its actors, but does not count as waiting
+		f = f.Listed()
+	}
 	list := func(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error) {
 		return o.runs(ctx, f, order, collapse)
 	}

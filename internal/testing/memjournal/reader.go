@@ -115,7 +115,7 @@ func newestFirst[T any](list []T, selects func(T) bool, cursor string, limit int
 
 // Counts returns the number of jobs in each state.
 func (r Reader) Counts(context.Context) (map[entropy.State]int64, error) {
-	return countBy[entropy.State, int64](r, anyJob, func(j *entropy.Job) entropy.State { return j.State })
+	return countBy[entropy.State, int64](r, func(j *entropy.Job) bool { return !j.LiveActor() }, func(j *entropy.Job) entropy.State { return j.State })
 }
 
 // Retried returns, for each queue, the number of jobs that count against the limit on concurrent retries.

@@ -117,8 +117,8 @@ func bulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, do bool) erro
 		return countSelected(ctx, a, service, r)
 	}
 	var first error
-	total, failed, actors := 0, 0, new(selectedActors)
-	noteActors := sync.OnceFunc(func() { actors.note(ctx, a, service, r) })
+	total, failed, canceled := 0, 0, map[entropy.JobID]bool{} // the canceled jobs that may be named actors
+	noteActors := sync.OnceFunc(func() { noteCanceledSelection(ctx, a, service, r.Filter, canceled) })
 	defer noteActors() // also after an error
 	for more := true; more; more = r.Filter.Cursor != "" {
 		var reply entropy.BulkReply
@@ -133,7 +133,6 @@ func bulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, do bool) erro
 			total += unmade
 			a.Notef("this includes %d members of large arrays that have not been created yet; they are not listed", unmade)
 		}
-		reply.Items = actors.add(r, reply.Items)
 		for i := range reply.Items {
 			total++
 			if err := printItem(a, r.Verb, &reply.Items[i]); err != nil {
@@ -144,6 +143,8 @@ func bulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, do bool) erro
 				if first == nil {
 					first = e
 				}
+			} else if r.Verb == entropy.VerbCancel && r.Filter.NamesActors() {
+				canceled[reply.Items[i].ID] = true
 			}
 		}
 		if noteRetriedCopies(ctx, a, service, r, reply.Items); r.Dependents {
@@ -168,9 +169,6 @@ func countSelected(ctx context.Context, a *cli.App, service cli.Client, r *entro
 	if err != nil {
 		return err
 	}
-	actors := new(selectedActors)
-	defer actors.note(ctx, a, service, r)
-	reply.Items = actors.add(r, reply.Items)
 	return a.One(reply, func() error {
 		for _, it := range reply.Items {
 			if it.Error != nil {

@@ -21,7 +21,8 @@ const cancelLong = `Cancel jobs. A queued job is canceled immediately. A running
 processes have exited or its lease has expired. Canceling a job twice is harmless.
 
 A canceled named actor loses its state, so flags cancel one only if they include --name
-or --label entropy.kind=KIND. Jobs given as arguments or on standard input are always canceled.
+or --label entropy.kind=KIND, and entropy ps lists one only then. Jobs given as arguments or on
+standard input are always canceled. Canceling a runner, whose name is KIND/, loses nothing.
 Until a message creates a new actor of the same name, entropy retry brings the old one back.`
 
 const cancelExample = `  entropy cancel 17
@@ -70,10 +71,10 @@ job wrote. With --resume, it starts with those files and the old job's last chec
 failed or canceled actor with its saved state, waiting messages and timers.
 
 Retrying a lost job creates no new job: it stops waiting for the worker, and requeues the job.
-Retrying a running named actor restarts it, with its state and mailbox. Retrying a canceled one
-brings it back with its state and timers, unless a new actor has taken its name. Messages that
-the cancel rejected stay rejected. Flags select canceled actors only if they
-include --name or --label entropy.kind=KIND.`
+Retrying a named actor ends its backoff or, if its turn is running, restarts its runner. Retrying
+a canceled one brings it back with its state and timers, unless a new actor has taken its name.
+Messages that the cancel rejected stay rejected. Flags select named actors only if they include
+--name or --label entropy.kind=KIND.`
 
 func retryCommand(a *cli.App) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbRetry}

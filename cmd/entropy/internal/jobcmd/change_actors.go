@@ -9,7 +9,6 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/format/actorid"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
@@ -45,36 +44,6 @@ func noteCanceledActors(ctx context.Context, a *cli.App, service cli.Client, act
 	}
 }
 
-// selectedActors collects what a cancel by filter does to named actors.
-type selectedActors struct {
-	canceled map[entropy.JobID]bool // the jobs that may be actors
-	spared   int
-}
-
-// add examines a page of results, and returns those to report. With --user, sparing actors is the purpose, and no failure.
-func (s *selectedActors) add(r *entropy.BulkRequest, items []jobs.BulkItem) []jobs.BulkItem {
-	if s.canceled == nil {
-		s.canceled = map[entropy.JobID]bool{}
-	}
-	return slices.DeleteFunc(items, func(it jobs.BulkItem) bool {
-		if it.Error == nil && selectsActors(r) && !r.DryRun {
-			s.canceled[it.ID] = true
-		}
-		spared := r.Filter.User != "" && !selectsActors(r) && it.Error != nil && it.Error.Code == entropy.CodeConflict && actorid.Reserved(it.ID)
-		if spared {
-			s.spared++
-		}
-		return spared
-	})
-}
-
-func (s *selectedActors) note(ctx context.Context, a *cli.App, service cli.Client, r *entropy.BulkRequest) {
-	if s.spared > 0 {
-		a.Notef("--user spares %s", human.Count(s.spared, "named actor"))
-	}
-	noteCanceledSelection(ctx, a, service, r.Filter, s.canceled)
-}
-
 // noteCanceledSelection is like noteCanceledActors, for the jobs that a filter has selected. It empties the set.
 func noteCanceledSelection(ctx context.Context, a *cli.App, service cli.Client, f entropy.JobFilter, canceled map[entropy.JobID]bool) {
 	if len(canceled) == 0 {
@@ -98,16 +67,11 @@ func noteCanceledSelection(ctx context.Context, a *cli.App, service cli.Client, 
 	noteCanceledActors(ctx, a, service, actors)
 }
 
-// selectsActors reports whether a cancel by filter may include named actors.
-func selectsActors(r *entropy.BulkRequest) bool {
-	return r.Verb == entropy.VerbCancel && (r.Filter.Name != "" || r.Filter.Labels[jobs.LabelKind] != "")
-}
-
 // noteRetriedActor explains what the retry of the job old has done to a named actor, whose job is now j.
 func noteRetriedActor(ctx context.Context, a *cli.App, service cli.Client, old entropy.JobID, j *entropy.Job) {
 	name := cli.Printable(fmt.Sprintf("%q", j.Spec.Named))
 	if j.ID == old {
-		a.Notef("actor %s was not canceled, so it restarts with its current state", name)
+		a.Notef("actor %s keeps its state: %s", name, cli.Printable(j.Message))
 		return
 	}
 	was, err := service.Job(ctx, old)

@@ -12,7 +12,8 @@ import (
 )
 
 const holdLong = `Prevent jobs from starting until entropy release. Running attempts continue. Holding an
-array holds all its members.`
+array holds all its members. A held named actor keeps receiving messages, but begins no turn.
+Flags select named actors only if they include --name or --label entropy.kind=KIND.`
 
 func holdCommand(a *cli.App) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbHold}

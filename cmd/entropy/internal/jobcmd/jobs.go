@@ -55,6 +55,9 @@ On a terminal, running work comes first, and an array with its retries is one ro
 lists its members and their parameters. In a pipe or as JSON, each member is a row. A member
 that was retried appears as its latest run; --original also lists the earlier ones.
 
+Unfinished named actors are listed only with --label entropy.kind=KIND or --name KIND/NAME.
+A job named KIND/ is a runner, which runs their turns.
+
 --array with --table shows the results of a sweep: each member's parameters, state, duration
 and last line of output. If that line is a JSON object or has name=value pairs, its numbers
 become columns. The table has every member unless you give --limit.`
@@ -94,7 +97,7 @@ func psCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "ps",
 		Short: "List unfinished jobs",
-		Long:  "List the jobs that have not finished. It has the filters and the output of entropy jobs.",
+		Long:  "List the jobs that have not finished. It has the filters and the output of entropy jobs,\nso it omits named actors unless you pass --label entropy.kind=KIND.",
 		Args:  cli.Argument(0, 0, ""),
 	}
 	f.register(c.Flags())

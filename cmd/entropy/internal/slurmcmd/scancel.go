@@ -113,12 +113,6 @@ func (o *scancel) choose(ctx context.Context, s *session, refs []string) (chosen
 		chosen.records, chosen.unknown, err = s.findAll(ctx, refs, unfinished)
 	}
 	chosen.records = o.apply(chosen.records)
-	if n := len(chosen.records); len(refs) == 0 && len(o.names) == 0 && o.signal == "" {
-		chosen.records = slices.DeleteFunc(chosen.records, func(r *record) bool { return r.Spec.Named != nil })
-		if n > len(chosen.records) {
-			s.notef("named actors were not canceled, because they would lose their state; select them by ID or name")
-		}
-	}
 	if len(refs) == 0 && len(o.states) == 0 && len(o.nodes) == 0 && o.signal == "" { // filters such as --user and --name apply to whole arrays
 		chosen.widenToArrays()
 	}
