@@ -240,6 +240,7 @@ func (c *Client) Events(ctx context.Context, f EventFilter) (EventPage, error) {
 func (c *Client) Log(ctx context.Context, l LogQuery) (LogChunk, error) {
 	q := url.Values{}
 	setText(q, "stream", l.Stream)
+	setText(q, "cursor", l.Cursor)
 	setInt(q, "attempt", int64(l.Attempt))
 	setInt(q, "member", int64(l.Member))
 	setInt(q, "offset", l.Offset)

@@ -169,7 +169,7 @@ func endsJob(event string) bool {
 
 // Logs streams the standard output of the latest attempt from its beginning until the attempt ends. Reads block until
 // the first attempt starts. If some output was cut, lost or pruned, the reader ends with [CodeConflict] instead of [io.EOF].
-// The caller must close the reader.
+// For a named actor, it streams its lines from the kind's recent runners until none is left. The caller must close the reader.
 func (h *Handle) Logs(ctx context.Context) io.ReadCloser { return h.Log(ctx, LogQuery{}) }
 
 // Log is like Logs, but q selects the stream, attempt and offset. It ignores q.JobID, and an empty Stream means stdout.
@@ -223,7 +223,7 @@ func (r *logReader) fill() error {
 		return err
 	}
 	r.rest, r.eof, r.missing = chunk.Data, chunk.EOF, cmp.Or(r.missing, chunk.CheckWhole(r.query))
-	r.query.Offset = chunk.Next
+	r.query.Offset, r.query.Cursor = chunk.Next, chunk.Cursor
 	if chunk.Attempt > 0 {
 		r.query.Attempt = chunk.Attempt // keep reading the same attempt
 	}

@@ -208,6 +208,7 @@ type LogQuery struct {
 	Offset  int64         // in bytes; a negative offset counts back from the end
 	Limit   int           // bytes; 0 means 1 MiB
 	Wait    time.Duration // how long to wait for new output
+	Cursor  string        // of the previous chunk
 }
 
 // LogChunk is a chunk of a job's output. To follow the output, repeat the query from Next until EOF.
@@ -219,6 +220,9 @@ type LogChunk struct {
 	EOF     bool   `json:"eof"`               // the attempt has ended and all it wrote has been read
 	Pruned  bool   `json:"pruned,omitempty"`  // retention has removed whatever the attempt wrote
 	Cut     bool   `json:"cut,omitempty"`     // this chunk omits output or, with EOF, the worker lost some
+
+	// Cursor is set for a named actor, whose output comes from several runners. Pass it to the next query, along with Next.
+	Cursor string `json:"cursor,omitempty"`
 }
 
 // WorkerInfo is a worker's record together with its live status.

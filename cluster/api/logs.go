@@ -17,7 +17,7 @@ const maxLogRead = 4 << 20
 func (s *Server) jobLogs(w *response, r *http.Request) error {
 	id, err := jobID(r)
 	q := newQuery(r)
-	l := entropy.LogQuery{JobID: id, Stream: q.text("stream"),
+	l := entropy.LogQuery{JobID: id, Stream: q.text("stream"), Cursor: q.text("cursor"),
 		Attempt: int(q.number("attempt", 0, math.MaxInt32)), Member: int(q.number("member", 0, jobs.MaxMembers)),
 		Offset: q.number("offset", math.MinInt64, math.MaxInt64), Limit: int(q.number("limit", 0, maxLogRead)), Wait: q.wait("wait")}
 	follow := q.flag("follow")
@@ -58,7 +58,7 @@ func (s *Server) followLog(w *response, r *http.Request, l entropy.LogQuery, chu
 		if err := w.flush(); err != nil || chunk.EOF {
 			return err
 		}
-		l.Offset = chunk.Next
+		l.Offset, l.Cursor = chunk.Next, chunk.Cursor
 		if chunk.Attempt > 0 {
 			l.Attempt = chunk.Attempt
 		}

@@ -30,11 +30,19 @@ func (s *Service) Log(ctx context.Context, q entropy.LogQuery) (entropy.LogChunk
 	deadline := time.NewTimer(q.Wait)
 	defer deadline.Stop()
 	for {
-		chunk, a, err := s.readLog(ctx, &q)
+		j, err := s.withFiles(ctx, q.JobID)
+		if err != nil {
+			return entropy.LogChunk{}, err
+		}
+		read := s.readLog
+		if j.Spec.Named != nil {
+			read = s.readActorLog
+		}
+		chunk, keys, err := read(ctx, j, &q)
 		if err != nil || len(chunk.Data) > 0 || chunk.EOF || q.Wait <= 0 {
 			return chunk, err
 		}
-		if !s.moreLog(ctx, q.JobID, a, deadline.C) {
+		if !s.moreLog(ctx, append(keys, bell.JobKey(j.ID)), deadline.C) {
 			return chunk, nil
 		}
 		select {
@@ -45,9 +53,9 @@ func (s *Service) Log(ctx context.Context, q entropy.LogQuery) (entropy.LogChunk
 	}
 }
 
-// moreLog waits for output of an attempt, or for the job to end or restart. It reports whether to read again.
-func (s *Service) moreLog(ctx context.Context, id entropy.JobID, a entropy.AssignmentID, deadline <-chan time.Time) bool {
-	rung, quit := s.cfg.Bell.Listen(logKey(a), bell.JobKey(id))
+// moreLog waits for one of the bell's keys. It reports whether to read again.
+func (s *Service) moreLog(ctx context.Context, keys []string, deadline <-chan time.Time) bool {
+	rung, quit := s.cfg.Bell.Listen(keys...)
 	defer quit()
 	again := time.NewTicker(time.Second) // in case a notification was missed between the read and Listen
 	defer again.Stop()
@@ -63,23 +71,19 @@ func (s *Service) moreLog(ctx context.Context, id entropy.JobID, a entropy.Assig
 	return true
 }
 
-// readLog reads once. It resolves q.Attempt and a negative q.Offset.
-func (s *Service) readLog(ctx context.Context, q *entropy.LogQuery) (entropy.LogChunk, entropy.AssignmentID, error) {
-	j, err := s.withFiles(ctx, q.JobID)
-	if err != nil {
-		return entropy.LogChunk{}, "", err
-	}
+// readLog reads once, and returns the bell's keys for more output. It resolves q.Attempt and a negative q.Offset.
+func (s *Service) readLog(_ context.Context, j *entropy.Job, q *entropy.LogQuery) (entropy.LogChunk, []string, error) {
 	t := jobdir.StartedAttempt(j, q.Attempt)
 	if t == nil {
 		if q.Attempt > 0 {
-			return entropy.LogChunk{}, "", entropy.Errorf(entropy.CodeNotFound, "job %s has not started attempt %d", j.ID, q.Attempt)
+			return entropy.LogChunk{}, nil, entropy.Errorf(entropy.CodeNotFound, "job %s has not started attempt %d", j.ID, q.Attempt)
 		}
-		return entropy.LogChunk{EOF: j.State.Terminal()}, "", nil
+		return entropy.LogChunk{EOF: j.State.Terminal()}, nil, nil
 	}
 	q.Attempt = t.Number
 	hosts := t.PerHost()
 	if q.Member < 0 || q.Member >= len(hosts) {
-		return entropy.LogChunk{}, "", entropy.Errorf(entropy.CodeNotFound, "attempt %d of job %s has no member %d", t.Number, j.ID, q.Member).
+		return entropy.LogChunk{}, nil, entropy.Errorf(entropy.CodeNotFound, "attempt %d of job %s has no member %d", t.Number, j.ID, q.Member).
 			WithHint("its members are 0 to %d", len(hosts)-1)
 	}
 	members := len(t.Members)
@@ -89,7 +93,7 @@ func (s *Service) readLog(ctx context.Context, q *entropy.LogQuery) (entropy.Log
 	}
 	data, next, err := s.cfg.Store.ReadLog(t.AssignmentID, q.Stream, q.Offset, q.Limit)
 	if err != nil {
-		return entropy.LogChunk{}, "", err
+		return entropy.LogChunk{}, nil, err
 	}
 	cut := next != q.Offset+int64(len(data)) || string(data) == longlog.Marker(int64(len(data)))
 	q.Offset = next
@@ -100,7 +104,7 @@ func (s *Service) readLog(ctx context.Context, q *entropy.LogQuery) (entropy.Log
 		pruned = expired && s.cfg.Store.LogSize(t.AssignmentID, disk.Stdout)+s.cfg.Store.LogSize(t.AssignmentID, disk.Stderr) == 0
 	}
 	return entropy.LogChunk{Data: data, Next: next, Attempt: t.Number, Members: members, EOF: eof,
-		Pruned: pruned, Cut: cut || eof && lacksOutput(j, t, q.Stream)}, t.AssignmentID, nil
+		Pruned: pruned, Cut: cut || eof && lacksOutput(j, t, q.Stream)}, []string{logKey(t.AssignmentID)}, nil
 }
 
 // lacksOutput reports whether the worker could not write or upload some of an ended attempt's output, or has yet to upload it.

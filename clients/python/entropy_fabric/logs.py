@@ -69,7 +69,8 @@ def follow(job: "Job", transport: Transport, stream: str, attempt: int) -> Itera
             return
         while True:  # until there is a later attempt, or none will come
             started = [a["number"] for a in job.refresh().info.get("attempts") or () if a.get("started_at")]
-            if started and started[-1] > int(query.get("attempt") or 0):
+            named = job.info["spec"].get("named")  # its log continues with the next runner
+            if not named and started and started[-1] > int(query.get("attempt") or 0):
                 query.update(attempt=started[-1], offset=None)
                 break
             if job.ended:
@@ -77,6 +78,8 @@ def follow(job: "Job", transport: Transport, stream: str, attempt: int) -> Itera
                 _check_whole(job.id, flags)
                 return
             job.poll(1)
+            if named:
+                break
 
 
 def _pieces(transport: Transport, job: str, query: Dict[str, Any], flags: Dict[str, Any]) -> Iterator[bytes]:
@@ -95,7 +98,7 @@ def _chunk(transport: Transport, job: str, query: Dict[str, Any], wait: float) -
     chunk = transport.call("GET", route("/v1/jobs/{}/logs", job), query={**query, "wait": "%gs" % wait if wait else None},
                            wait=wait, patience=float("inf") if wait else None)
     if chunk.get("attempt"):  # else none has started yet
-        query.update(attempt=chunk["attempt"], offset=chunk["next"])
+        query.update(attempt=chunk["attempt"], offset=chunk["next"], cursor=chunk.get("cursor"))
     return base64.b64decode(chunk.get("data") or ""), chunk
 
 

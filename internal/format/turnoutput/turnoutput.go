@@ -26,6 +26,18 @@ func Tag(actor jobs.ActorName) string {
 	}, actor.String()) + "\t"
 }
 
+// Untag returns a line of a runner's output as it appears in an actor's log, or nil if it belongs to another actor. The tag
+// is the actor's. A line without a tag belongs to all actors.
+func Untag(line []byte, tag string) []byte {
+	kind := tag[:strings.IndexByte(tag, '/')+1]
+	if own, ok := bytes.CutPrefix(line, []byte(tag)); ok {
+		return own
+	} else if bytes.HasPrefix(line, []byte(kind)) && bytes.IndexByte(line, '\t') > len(kind) {
+		return nil
+	}
+	return line
+}
+
 // Writer tags an actor's lines, and passes them on whole, so that they do not mix with those of other actors. It is safe
 // for concurrent use.
 type Writer struct {

@@ -29,8 +29,8 @@ For an array, each line starts with the member's index, and comes from its lates
 members are printed in order; -f follows all of them at once, including those that start later.
 For a multi-node job, each line starts with the member's rank, unless --member selects one.
 
-Each wake of a named actor is an attempt. Its recent ones are all printed, oldest first,
-unless you pass --attempt, -f, -n, --tail or --whole.
+For a named actor, it prints the output of the kind's last eight runners, oldest first,
+without the lines of other actors' turns.
 
 On a terminal, control sequences other than colors are escaped. With --raw, or into a
 file or a pipe, the bytes are unchanged. If some of the output was cut, lost or pruned,
@@ -93,7 +93,7 @@ func logs(ctx context.Context, a *cli.App, f logsFlags, ref string) error {
 // jobOrArray prints the logs of a job, or of an array's members.
 func (p *logPrinter) jobOrArray(ctx context.Context, id entropy.JobID) error {
 	a, service := p.a, p.service
-	err := p.jobOrWakes(ctx, id)
+	err := p.job(ctx, id)
 	if entropy.ErrorCode(err) == entropy.CodeNotFound { // an array has no log of its own
 		if j, missing := service.Job(ctx, id); missing == nil && j.Array != nil {
 			return p.array(ctx, j)
@@ -156,7 +156,7 @@ func (l *logReader) next(ctx context.Context, q entropy.LogQuery) (entropy.LogQu
 		return q, chunk, err
 	}
 	if chunk.Attempt > 0 { // 0 means that no attempt has started
-		q.Offset, q.Attempt = chunk.Next, chunk.Attempt
+		q.Offset, q.Attempt, q.Cursor = chunk.Next, chunk.Attempt, chunk.Cursor
 	}
 	return q, chunk, nil
 }
@@ -218,8 +218,7 @@ func (l *logReader) pauseIfEmpty(ctx context.Context, chunk entropy.LogChunk) er
 }
 
 // newest waits until the job ends, a later attempt starts, or q's attempt is running again after its worker
-// reconnected. It returns the number of the newest started attempt, or of a named actor's next one, and whether the job
-// is unfinished.
+// reconnected. It returns the number of the newest started attempt, and whether the job is unfinished.
 func (l *logReader) newest(ctx context.Context, q entropy.LogQuery) (newest int, live bool, err error) {
 	for {
 		var j *entropy.Job
@@ -233,8 +232,8 @@ func (l *logReader) newest(ctx context.Context, q entropy.LogQuery) (newest int,
 			return 0, false, err
 		}
 		newest, runs := newestStarted(j)
-		if wakes := wakesAfter(j, q.Attempt); len(wakes) > 0 {
-			newest = wakes[0].Number
+		if j.Spec.Named != nil { // its log continues with the next runner
+			return q.Attempt, !j.State.Terminal(), nil
 		}
 		if newest > q.Attempt || runs || j.State.Terminal() {
 			return newest, !j.State.Terminal(), nil
