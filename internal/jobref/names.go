@@ -202,7 +202,7 @@ func (l *lookup) lastJob(ctx context.Context) (entropy.JobID, error) {
 }
 
 // lastSubmitted returns the newest job that filter selects, or nil. It skips the jobs that the caller's schedules and
-// other jobs have submitted, and named actors.
+// other jobs have submitted, named actors and their runners.
 func (l *lookup) lastSubmitted(ctx context.Context, filter entropy.JobFilter) (*entropy.Job, error) {
 	filter.Collapse, filter.Limit = true, 10
 	for more := true; more; more = filter.Cursor != "" {
@@ -213,7 +213,7 @@ func (l *lookup) lastSubmitted(ctx context.Context, filter entropy.JobFilter) (*
 		for _, j := range page.Jobs {
 			retried := j.Spec.RetryOf != "" || j.Array != nil && j.Array.Retries != nil
 			scheduled := j.Spec.Labels[schedules.LabelSchedule] != "" && !retried
-			if filter.Selects(j) && !scheduled && j.Spec.Named == nil && (j.Parent() == "" || j.Parent() == l.Self) {
+			if filter.Selects(j) && !scheduled && j.Spec.Named == nil && j.RunnerOf() == "" && (j.Parent() == "" || j.Parent() == l.Self) {
 				return j, nil
 			}
 		}

@@ -1,6 +1,7 @@
 // An actor's state, messages, timers and last error.
 import type { ActorView, Job, MessageView } from "./api.gen";
 import { change, job } from "./api";
+import { runnerOf } from "./jobfacts";
 import { useData } from "./live";
 import { attempt, Do, Section } from "./parts";
 import { hm, number } from "./words";
@@ -8,7 +9,7 @@ import { hm, number } from "./words";
 const shownBody = 300; // characters
 
 export function Actor({ j }: { j: Job }) {
-  const v = useData<ActorView>(j.spec.actor && !j.array && !j.files_deleted_at ? job(j.id, "/actor") : null, 10_000).data;
+  const v = useData<ActorView>(j.spec.actor && !runnerOf(j) && !j.array && !j.files_deleted_at ? job(j.id, "/actor") : null, 10_000).data;
   if (!v) return null;
   const suspect = j.actor?.held_since ? j.actor.handling ?? v.messages?.[0]?.number : undefined;
   const skip = () => confirm(`Reject message ${String(suspect)}? The actor will never handle it.`) &&

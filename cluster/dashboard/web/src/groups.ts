@@ -11,8 +11,10 @@ const precedence = ["running", "assigned", "lost", "retrying", "pending", "sched
 /** kindOf is the kind of a group of actors; undefined for a pool. */
 export const kindOf = (g: JobGroup) => g.label.match(/^entropy\.kind=(.*)/)?.[1];
 
-/** wordOf returns the words for a row's states. A call's job succeeds even if the call raises, so a pool's row claims no success. */
-export const wordOf = (j: Listed) => (state: string) => (state === "succeeded" && j.group && !kindOf(j.group) ? "finished" : state);
+/** wordOf returns the words for a row's states. A call's job succeeds even if the call raises, so a pool's row claims no success.
+ * A scheduled actor is not waiting to start. */
+export const wordOf = (j: Listed) => (state: string) =>
+  !j.group ? state : kindOf(j.group) ? (state === "scheduled" ? "alive" : state) : state === "succeeded" ? "finished" : state;
 
 /** asGroup returns the row of the group that a listed job stands for, if any. */
 export function asGroup(j: Job, page: JobPage): Listed | undefined {

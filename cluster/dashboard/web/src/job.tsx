@@ -5,7 +5,7 @@ import { ArrayOf } from "./array";
 import { Edit } from "./edit";
 import { Images, Results } from "./files";
 import { Top, useKeys } from "./frame";
-import { cancel, changeJob, ended, expected, hasStarted, lasted, lostOn, membersIn, owner, ownerFilter, stateOf, tallyText, title, took } from "./jobfacts";
+import { cancel, changeJob, ended, expected, hasStarted, lasted, lostOn, membersIn, owner, ownerFilter, runnerOf, stateOf, tallyText, title, took } from "./jobfacts";
 import { useData, usePulse } from "./live";
 import { Log } from "./log";
 import { fileOf, nameOf, refOf, withNames } from "./names";
@@ -28,7 +28,7 @@ export function OneJob({ id, note }: { id: string; note?: string }) {
   useKeys({ r: { does: "run it again, with changes", run: () => j && !j.array && submit.open(j.spec) }, c: { does: "cancel it (asks first)", run: () => void (j && !ended(j.state) && cancel(j)) } });
   if (error && !j) return <><Top title="A job" /><Failure error={error} title="This job cannot be shown" /></>;
   if (!j) return <><Top title="A job" /><Loading /></>;
-  const many = j.array, u = series && usualOf(series), name = title(j), over = ended(j.state);
+  const many = j.array, u = series && usualOf(series), name = title(j), over = ended(j.state), kind = runnerOf(j), ofKind = !!(kind ?? j.spec.named);
   const causes = (x?.causes ?? []).filter((c) => c.fix || c.text !== x?.summary); // the heading has the summary
   const priority = async () => {
     const p = prompt("Priority, from -100 to 100; higher runs first", String(j.priority));
@@ -43,19 +43,21 @@ export function OneJob({ id, note }: { id: string; note?: string }) {
           {Object.entries(j.labels ?? {}).map(([k, v]) => (k === "schedule" ? <a href={`/ui/schedules?name=${encodeURIComponent(v)}`}>schedule {v}</a> : <a href={jobsPage({ label: `${k}=${v}` })}>{k}={v}</a>))}
           {j.retry_of && <a href={jobPage(j.retry_of)}>{withNames(`retry of job ${j.retry_of}`)}</a>}{j.spec.array && <a href={jobPage(j.spec.array.of)}>{withNames(`member ${j.spec.array.index} of array ${j.spec.array.of}`)}</a>}
           {j.worker_id && <a href={workerPage(j.worker_id)}>worker {j.worker_id}</a>}{j.principal && <a href={jobsPage({ user: ownerFilter(j) })} title={j.principal}>by {owner(j)}</a>}
-          {j.spec.actor && <span>actor</span>}{j.parent && <a href={jobPage(j.parent)}>{withNames(`child of job ${j.parent}`)}</a>}
+          {kind ? <a href={jobsPage({ tenant: j.tenant, label: `entropy.kind=${kind}` })}>runs the actors of kind {kind}</a> : j.spec.actor && <span>actor</span>}
+          {j.spec.named && <a href={jobsPage({ tenant: j.tenant, name: `${j.spec.named.kind}/` })}>runners</a>}{j.parent && <a href={jobPage(j.parent)}>{withNames(`child of job ${j.parent}`)}</a>}
           <span title={j.id}><CopyButton text={j.id} small="Copy ID" /></span>
           {note && <span class="wraps" role="note" style={{ flexBasis: "100%" }}>{labeled(note)}.</span>}
         </div>}>
         <Mark of={x?.never ? "never" : stateOf(j)} /> {sentence(j, x, u)}{over && j.state !== "succeeded" && j.spec.array && <Retried id={j.id} />}
       </Top>
       <div class="btns acts">
-        {over && !j.spec.named && !(many?.retries && j.state === "succeeded") && <Do first={j.state === "failed"} route="POST /v1/jobs/{id}/retry" run={() => attempt(async () => go(jobPage((await change<Job>(job(id, "/retry"), operation())).id)))}>{many && j.state !== "succeeded" ? `Retry ${count(membersIn(many, ["failed", "canceled"]), "member")}` : "Run again"}</Do>}
+        {over && !ofKind && !(many?.retries && j.state === "succeeded") && <Do first={j.state === "failed"} route="POST /v1/jobs/{id}/retry" run={() => attempt(async () => go(jobPage((await change<Job>(job(id, "/retry"), operation())).id)))}>{many && j.state !== "succeeded" ? `Retry ${count(membersIn(many, ["failed", "canceled"]), "member")}` : "Run again"}</Do>}
+        {j.spec.named && j.state === "canceled" && <Do route="POST /v1/jobs/{id}/retry" run={() => attempt(async () => go(jobPage((await change<Job>(job(id, "/retry"), operation())).id)))}>Bring back</Do>}
         {over && !!j.checkpoints?.length && <Do route="POST /v1/bulk" run={() => resume(j)}>Resume from checkpoint</Do>}
         {over && !j.checkpoints?.length && resumable(j) && <Do route="POST /v1/bulk" run={() => resume(j)}>Resume with state and messages</Do>}
         {over && !j.checkpoints?.length && !resumable(j) && leftFiles(j) && <Do route="POST /v1/bulk" run={() => resume(j)}>Resume with its files</Do>}
-        {may("POST /v1/jobs") && !many && !j.spec.named && <button class="btn change" onClick={() => submit.open(j.spec)}>{over ? "Run again with changes" : "Submit a copy"}</button>}
-        {!over && <>{!j.spec.named && <Edit j={j} />}<Do route="POST /v1/jobs/{id}/prioritize" run={priority}>Priority</Do>
+        {may("POST /v1/jobs") && !many && !ofKind && <button class="btn change" onClick={() => submit.open(j.spec)}>{over ? "Run again with changes" : "Submit a copy"}</button>}
+        {!over && <>{!ofKind && <Edit j={j} />}{!j.spec.named && <Do route="POST /v1/jobs/{id}/prioritize" run={priority}>Priority</Do>}
           {(j.held || !!j.actor?.held_since || !!many?.held) && <Do route="POST /v1/jobs/{id}/release" run={() => attempt(() => changeJob(j, "release"), "released")}>Release</Do>}
           {(many ? stateOf(j) !== "held" : !j.held) && <Do route="POST /v1/jobs/{id}/hold" run={() => attempt(() => changeJob(j, "hold"), "held")}>Hold</Do>}
           <Contact j={j} />
@@ -128,7 +130,7 @@ function One({ j, series }: { j: Job; series?: EntropySeries }) {
 /** leftFiles reports whether an unsuccessful job may have left files in a copy of its submitter's directory. */
 const leftFiles = (j: Job) => j.state !== "succeeded" && !j.files_deleted_at && !!j.spec.project && !!(j.spec.here ?? j.spec.batch);
 
-const resumable = (j: Job) => j.state !== "succeeded" && !j.spec.named && !j.files_deleted_at && !!(j.actor?.saved || j.mailbox?.bytes);
+const resumable = (j: Job) => j.state !== "succeeded" && !j.spec.named && !runnerOf(j) && !j.files_deleted_at && !!(j.actor?.saved || j.mailbox?.bytes);
 
 /** resume runs a job again from its newest checkpoint or saved state, as entropy retry --resume does. */
 const resume = (j: Job) => attempt(async () => {

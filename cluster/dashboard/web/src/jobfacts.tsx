@@ -17,6 +17,9 @@ export const owner = (j: Job) => caller(j.principal);
 /** ownerFilter is the value of the user filter that selects the jobs of this job's owner. */
 export const ownerFilter = (j: Job) => (j.principal ?? "").replace(/^person:/, "");
 
+/** runnerOf is the kind of named actors whose turns a job runs; undefined for other jobs. */
+export const runnerOf = (j: Job) => (j.id.startsWith("runner-") ? j.name?.match(/^(.+)\/$/)?.[1] : undefined);
+
 /** hasStarted reports whether any attempt started. Only then does the job have a log. */
 export const hasStarted = (j: Job) => !!j.attempts?.some((a) => a.started_at);
 

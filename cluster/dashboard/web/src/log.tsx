@@ -26,8 +26,8 @@ const bytes = (data: string | null) => Uint8Array.from(atob(data ?? ""), (c) => 
 const plain = (s: string) => s.replace(/\x1b(\[[0-9;?]*[ -/]*[@-~]|\][^\x07]*\x07)/g, "").split("\n").map((l) => l.split("\r").findLast(Boolean) ?? "").join("\n");
 const pause = (time: number) => new Promise((r) => setTimeout(r, time));
 
-const read = (s: Source, stream: Stream, offset: number, limit: number, wait = "", signal?: AbortSignal) =>
-  get<LogChunk>(address(job(s.id, "/logs"), { stream, attempt: s.attempt, member: s.member || undefined, offset, limit, wait }), signal);
+const read = (s: Source, stream: Stream, offset: number, limit: number, cursor?: string, wait = "", signal?: AbortSignal) =>
+  get<LogChunk>(address(job(s.id, "/logs"), { stream, attempt: s.attempt, member: s.member || undefined, offset, limit, cursor, wait }), signal);
 
 /** append adds a piece, and drops the oldest ones of a log that has grown too long. */
 function append(pieces: Piece[], p: Piece) {
@@ -40,19 +40,19 @@ function append(pieces: Piece[], p: Piece) {
   return all;
 }
 
-/** useOutput reads the end of both streams, and follows them if live is set. */
-function useOutput(s: Source, live: boolean) {
+/** useOutput reads the end of both streams, and follows them if live is set. An endless log continues after an end. */
+function useOutput(s: Source, live: boolean, endless: boolean) {
   const [pieces, set] = useState<Piece[]>(), [error, fail] = useState<Problem>(), [pruned, setPruned] = useState(false), following = useRef(live);
   following.current = live;
   useEffect(() => {
     const stop = new AbortController(), decoders = { stdout: new TextDecoder(), stderr: new TextDecoder() };
-    const next = async (stream: Stream, offset: number, wait: string) => {
+    const next = async (stream: Stream, offset: number, wait: string, cursor?: string) => {
       for (let failures = 0; ; failures++)
         try {
-          const c = await read(s, stream, offset, most / 4, wait, stop.signal), b = bytes(c.data);
+          const c = await read(s, stream, offset, most / 4, cursor, wait, stop.signal), b = bytes(c.data);
           fail(undefined);
           if (c.pruned) setPruned(true);
-          return { stream, text: decoders[stream].decode(b, { stream: true }), from: c.next - b.length, next: c.next, eof: c.eof };
+          return { stream, text: decoders[stream].decode(b, { stream: true }), from: c.next - b.length, next: c.next, cursor: c.cursor, eof: c.eof };
         } catch (e) {
           if (stop.signal.aborted || !(e instanceof Problem)) return;
           fail(e);
@@ -61,8 +61,8 @@ function useOutput(s: Source, live: boolean) {
         }
     };
     const follow = async (first: Awaited<ReturnType<typeof next>>) => {
-      for (let p = first; p && !p.eof && following.current; await pause(100)) {
-        const fresh = (p = await next(p.stream, p.next, "25s"));
+      for (let p = first; p && (!p.eof || endless) && following.current; await pause(p?.eof ? 2000 : 100)) {
+        const fresh = (p = await next(p.stream, p.next, "25s", p.cursor));
         if (fresh?.text) set((all) => append(all ?? [], fresh));
       }
     };
@@ -81,12 +81,12 @@ function useOutput(s: Source, live: boolean) {
 
 /** chunks reads a whole stream, and calls cut if output is missing from it. */
 async function* chunks(s: Source, stream: Stream, cut?: () => void) {
-  for (let at = 0; ; ) {
-    const c = await read(s, stream, at, 4 << 20);
+  for (let at = 0, cursor: string | undefined; ; ) {
+    const c: LogChunk = await read(s, stream, at, 4 << 20, cursor);
     if (c.cut || c.pruned) cut?.();
     yield bytes(c.data);
     if (c.eof || c.next === at) return;
-    at = c.next;
+    [at, cursor] = [c.next, c.cursor];
   }
 }
 
@@ -124,8 +124,11 @@ async function download(name: string, sources: Source[], streams: Stream[]) {
   if (!whole) tell("The saved log is incomplete: some output was cut, lost or pruned.", true);
 }
 
+/** logged returns the attempts that have a log. A named actor has none, but the server presents its runners' output as one. */
+const logged = (j: Job) => (j.spec.named ? [{ number: 1, ended_at: j.finished_at } as Attempt] : (j.attempts ?? []).filter((a) => a.started_at));
+
 export function Log({ j }: { j: Job }) {
-  const ran = (j.attempts ?? []).filter((a) => a.started_at), [only, setOnly] = useState(0), [errorsOnly, setErrorsOnly] = useState(false);
+  const ran = logged(j), [only, setOnly] = useState(0), [errorsOnly, setErrorsOnly] = useState(false);
   const [member, setMember] = useState(() => Math.max(0, ran.at(-1)?.members?.findIndex((m) => m.end === "failed") ?? 0));
   const [wrap, setWrap] = useState(true), [follow, setFollow] = useState(true), [text, setText] = useState(""), [found, setFound] = useState<{ hits: Hit[]; done: boolean }>();
   const shown = only ? ran.filter((a) => a.number === only) : ran, newest = ran.at(-1), streams: Stream[] = errorsOnly ? ["stderr"] : both;
@@ -186,7 +189,7 @@ function runs(pieces: Piece[]) {
 }
 
 function Output({ j, a, source, before, streams, live, drawn }: { j: Job; a: Attempt; source: Source; before?: Attempt; streams: Stream[]; live: boolean; drawn: () => void }) {
-  const { pieces, earlier, error, pruned } = useOutput(source, live), shown = runs(ordered(pieces ?? [], !!a.ended_at).filter((p) => streams.includes(p.stream)));
+  const { pieces, earlier, error, pruned } = useOutput(source, live, !!j.spec.named && !ended(j.state)), shown = runs(ordered(pieces ?? [], !!a.ended_at).filter((p) => streams.includes(p.stream)));
   useEffect(() => drawn(), [pieces?.length, pieces?.at(-1)?.next, streams.length, a.ended_at]);
   const from = j.checkpoints?.filter((c) => c.attempt < a.number).at(-1), stopped = before?.silent_since || before?.ended_at;
   return (
@@ -196,7 +199,9 @@ function Output({ j, a, source, before, streams, live, drawn }: { j: Job; a: Att
       {shown.map(({ first, text }, i) => (
         <div class={first.stream}>
           {first.stream === "stderr" && <small class="stream-name" title="The streams are stored separately, so their order is known only for output that arrives while this page is open.">stderr</small>}
-          {i === shown.findIndex((r) => r.first.stream === first.stream) && first.from > 0 && <button class="gap" onClick={() => earlier(first)}>Show earlier {first.stream}: {size(first.from)} more</button>}
+          {i === shown.findIndex((r) => r.first.stream === first.stream) && first.from > 0 && (j.spec.named
+            ? <p class="seam">The download has {size(first.from)} of earlier {first.stream}.</p>
+            : <button class="gap" onClick={() => earlier(first)}>Show earlier {first.stream}: {size(first.from)} more</button>)}
           <pre>{plain(text)}</pre>
         </div>))}
       {pieces && !shown.length && <p class="seam">{pruned ? "Retention has removed this output." : a.end === "lost" ? "No output arrived before the worker was lost." : a.ended_at ? "No output." : "No output yet."}</p>}

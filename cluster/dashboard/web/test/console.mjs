@@ -411,7 +411,7 @@ const journeys = {
     await lab.run("cancel", "ann-call-7");
     for (const name of ["a", "b"]) await lab.api("/v1/actors/messages", { to: { kind: "cart", name }, body: 1, define: { command: ["true"], require: { rack: "none" } } }, "bob");
     await open("Jobs");
-    await page.getByRole("row", { name: /actors .*cart ×2/ }).waitFor();
+    await page.getByRole("row", { name: /actors alive .*cart ×2/ }).waitFor();
     assert.deepEqual((await admin.ids()).filter((id) => id.includes("-call-")).map((id) => id.slice(0, 3)), ["bob", "ann"]);
     const pool = page.getByRole("row", { name: /call ×30/ });
     await button("Canceled").click();
@@ -422,6 +422,7 @@ const journeys = {
     await link("call", pool).click();
     assert.equal((await lists("label=entropy.pool%3Dp&tenant=vision")).length, 30);
     await lab.run("cancel", "--label", "entropy.kind=cart", "--yes");
+    await lab.run("cancel", "--name", "cart/", "--yes");
     await lab.run("submit", "--name", "raises", "--label", "entropy.pool=q", "--priority", "100", "--wait", "--artifact", "entropy-raised", "--", "touch", "entropy-raised");
     await lab.run("submit", "--name", "raises", "--label", "entropy.pool=q", "--priority", "100", "--wait", "--", "true");
     await open("Jobs");

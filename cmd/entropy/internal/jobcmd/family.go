@@ -18,7 +18,7 @@ const shownChildren = 20
 
 // mailboxOf describes an actor's mailbox. It returns "" for a job that is not an actor.
 func mailboxOf(j *entropy.Job) string {
-	if !j.Spec.Actor || j.Array != nil {
+	if !j.Spec.Actor || j.Array != nil || j.RunnerOf() != "" {
 		return ""
 	}
 	box, a := j.Mail(), j.ActorRecord()
@@ -36,7 +36,7 @@ func mailboxOf(j *entropy.Job) string {
 
 // drawChildren lists the newest jobs that a job has submitted.
 func drawChildren(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) error {
-	if j.StartedAt == nil {
+	if j.StartedAt == nil && j.Spec.Named == nil {
 		return nil
 	}
 	page, err := service.Jobs(ctx, entropy.JobFilter{OmitEnv: true, Parent: j.ID, Limit: shownChildren})

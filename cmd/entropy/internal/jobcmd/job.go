@@ -27,7 +27,8 @@ func jobCommand(a *cli.App) *cobra.Command {
 		Use:   "job JOB",
 		Short: "Show a job's details, attempts and artifacts",
 		Long: "Show a job's details, attempts and artifacts. For an actor, also show its saved state,\n" +
-			"last error, waiting and rejected messages, and timers." + cli.RefsHelp,
+			"last error, waiting and rejected messages, and timers. For a named actor with messages,\n" +
+			"show which runner has it, or why none does." + cli.RefsHelp,
 		Args: cli.Argument(1, 1, "a job ID"),
 	}
 	return a.Command(cli.WithOriginal(c), func(ctx context.Context, args []string) error {
@@ -119,6 +120,9 @@ func jobFacts(a *cli.App, j *entropy.Job) (facts [][2]string) {
 	add("ID", string(j.ID))
 	add("Number", numberOf(j))
 	add("Name", j.Spec.Name)
+	if kind := j.RunnerOf(); kind != "" {
+		add("Runner", fmt.Sprintf("runs the turns of the actors of kind %s; list them with: entropy jobs --label %s=%[1]s", kind, jobs.LabelKind))
+	}
 	add("State", stateOf(j))
 	if j.Progress != nil {
 		add("Progress", j.Progress.String())
@@ -146,7 +150,9 @@ func jobFacts(a *cli.App, j *entropy.Job) (facts [][2]string) {
 	add("Requires", cli.Pairs(j.Spec.Require))
 	add("Secrets", cli.Pairs(j.Spec.Secrets))
 	add("Worker", WorkerOf(j))
-	if j.Attempt > 0 {
+	if j.Spec.Named != nil && j.Failures > 0 {
+		add("Failures", strconv.Itoa(j.Failures)+" in a row")
+	} else if j.Spec.Named == nil && j.Attempt > 0 {
 		add("Attempt", fmt.Sprintf("%d (failures %d, losses %d)", j.Attempt, j.Failures, j.Losses))
 	}
 	if j.ExitCode != nil {
@@ -181,6 +187,8 @@ func timeFacts(a *cli.App, j *entropy.Job, add func(label, value string)) {
 	add("Started", atWords(a, j.StartedAt))
 	if j.State == entropy.Lost { // a lost job is reassigned at RetryAt, unless its worker reconnects first
 		add("Reassigned", atWords(a, j.RetryAt))
+	} else if j.Spec.Named != nil {
+		add("Next turn", atWords(a, j.RetryAt))
 	} else {
 		add("Next attempt", atWords(a, j.RetryAt))
 	}

@@ -18,7 +18,7 @@ const (
 
 // drawActor prints an actor's state, last error, messages and timers, if the caller may see them.
 func drawActor(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) error {
-	if !j.Spec.Actor || j.Array != nil || j.Version == 0 || j.FilesDeletedAt != nil {
+	if !j.Spec.Actor || j.RunnerOf() != "" || j.Array != nil || j.Version == 0 || j.FilesDeletedAt != nil {
 		return nil
 	}
 	v, err := service.InspectActor(ctx, j.ID)
@@ -30,6 +30,9 @@ func drawActor(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 	}
 	if v.State != nil {
 		a.Printf("\nSaved state:\n  %s\n", cli.Shorten(cli.Printable(string(v.State)), shownState))
+	}
+	if v.Runner != "" {
+		a.Printf("\nRunner:\n  %s\n", cli.Printable(v.Runner))
 	}
 	if v.LastError != "" {
 		a.Printf("\nLast error:\n  %s\n", cli.Printable(v.LastError))
