@@ -25,6 +25,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/actorid"
 	"github.com/entropy-fabric/entropy/internal/format/childkey"
+	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -151,6 +152,9 @@ func (s *Service) setKey(ctx context.Context, put *jobs.PutMail, to entropy.JobI
 func (s *Service) Send(ctx context.Context, to entropy.JobID, m jobs.Outgoing) (jobs.Sent, error) {
 	if actorid.Reserved(to) {
 		return s.cfg.Turns.Send(ctx, to, m)
+	} else if runnerid.Is(to) {
+		return jobs.Sent{}, entropy.Errorf(entropy.CodeInvalid, "job %s is a runner, which receives no messages", to).
+			WithHint("address one of its actors as KIND/NAME")
 	}
 	body, err := jobs.CompactMail(m.Body)
 	if err == nil && len(m.Key) > jobs.MaxMailKey {
