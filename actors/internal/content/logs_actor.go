@@ -140,10 +140,19 @@ func (l actorLog) eachOf(ctx context.Context, t *entropy.Attempt, offset int64, 
 			offset = next - int64(len(rest))
 			continue
 		}
+		for bytes.IndexByte(data, '\n') < 0 && len(data) < maxLogChunk { // a read stops at the end of each of the log's files
+			rest, end, err := l.store.ReadLog(t.AssignmentID, l.stream, next, maxLogChunk)
+			if err != nil {
+				return offset, true, err
+			} else if len(rest) == 0 && t.End == "" {
+				return offset, true, nil
+			} else if len(rest) == 0 || end != next+int64(len(rest)) {
+				break
+			}
+			data, next = append(data, rest...), end
+		}
 		if n := bytes.LastIndexByte(data, '\n') + 1; n > 0 {
 			data = data[:n]
-		} else if t.End == "" && len(data) < maxLogChunk && next >= l.store.LogSize(t.AssignmentID, l.stream) {
-			return offset, true, nil
 		}
 		for line := range bytes.Lines(data) {
 			if own := turnoutput.Untag(line, l.tag); own != nil && !take(own) {

@@ -11,7 +11,7 @@ import (
 
 // Two runners write at once, and a reader gets each of the actor's lines once and whole.
 func TestActorLogFollowsConcurrentRunners(t *testing.T) {
-	store, err := artifact.Open(artifact.Config{Dir: t.TempDir()})
+	store, err := artifact.Open(artifact.Config{Dir: t.TempDir(), MaxLog: 160}) // beyond 80 bytes, a file holds 20
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,9 +41,14 @@ func TestActorLogFollowsConcurrentRunners(t *testing.T) {
 	expect("")
 	log.attempts[1].End = jobs.EndFailed
 	expect("crash")
-	if err := store.SkipLog("old", "stdout", store.LogSize("old", "stdout")+1000); err != nil {
+	write("old", "account/ben\ta line that spans several files\n")
+	expect("")
+	end := store.LogSize("old", "stdout") + 1000
+	if err := store.SkipLog("old", "stdout", end); err != nil {
 		t.Fatal(err)
 	}
-	write("old", "account/ben\tother\naccount/ann\t5\n")
+	if _, err := store.AppendLog("old", "stdout", end, []byte("account/ben\tother\naccount/ann\t5\n")); err != nil {
+		t.Fatal(err)
+	}
 	expect("\n[entropy: 1000 bytes of output are left out here]\n5\n")
 }

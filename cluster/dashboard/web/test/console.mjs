@@ -430,6 +430,22 @@ const journeys = {
     await button("Members of raises").click();
     await see("the call raised an exception");
   },
+  async "a named actor shows its runners' output, and is brought back"() {
+    const command = ["printf", "till/a\\tits own line\\ntill/b\\tanother line\\n"];
+    await lab.api("/v1/actors/messages", { to: { kind: "till", name: "a" }, body: 1, define: { command } });
+    await open("Jobs");
+    await link("till", page.getByRole("row", { name: /actors alive .*till/ })).click();
+    await link("till/a").click();
+    await page.getByRole("log").getByText(/^its own line/).waitFor();
+    assert.doesNotMatch(await page.getByRole("log").innerText(), /another line/);
+    await lab.run("cancel", "till/a");
+    await button("Bring back").click();
+    await link("runners").click();
+    await link("till/").first().click();
+    await link("runs the actors of kind till").waitFor();
+    await lab.run("cancel", "till/a");
+    await lab.run("cancel", "--name", "till/", "--yes");
+  },
   async "a waiting job is edited"() {
     await lab.run("submit", "--id", "edited", "--gpus", "64", "--priority", "100", "--", "false");
     await page.goto(new URL("/ui/jobs/edited", page.url()).href);
