@@ -339,7 +339,8 @@ func TestServiceCarriesEveryField(t *testing.T) {
 	job, err := s.Job(ctx, "j1")
 	check("Job", err, job, rec.job(), entropy.JobID("j1"))
 	f := filled[entropy.JobFilter]()
-	f.Collapse = false // the overview answers such a list, not the service
+	f.Collapse = false   // the overview answers such a list, not the service
+	f.OmitActors = false // only the control plane sets it
 	page, err := s.Jobs(ctx, f)
 	brief := rec.job()
 	brief.Spec.Env, brief.Submitted.Env = nil, nil // the filter has OmitEnv
@@ -359,6 +360,7 @@ func TestServiceCarriesEveryField(t *testing.T) {
 	check("Prioritize", err, job, rec.job(), entropy.JobID("j1"), -3, op)
 	br := entropy.BulkRequest{Verb: entropy.VerbPrioritize, Priority: 4, DryRun: true, Filter: filled[entropy.JobFilter](), Operation: op}
 	br.Filter.OmitEnv, br.Filter.Fold, br.Filter.Collapse, br.Filter.Group = false, false, false, false // these options apply only to job lists, not to bulk requests
+	br.Filter.OmitActors = false
 	bulk, err := s.Bulk(ctx, br)
 	check("Bulk", err, bulk, answer(new(entropy.BulkReply)), br)
 	ended := rec.job()
