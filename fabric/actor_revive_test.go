@@ -5,8 +5,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/api/service"
-	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/job"
 )
 
@@ -57,27 +55,5 @@ func TestReviveAndRetention(t *testing.T) {
 	l.ok(l.client.DeleteFiles(l.ctx, j.ID))
 	if _, err := l.client.Retry(l.ctx, j.ID, entropy.Operation{}); entropy.ErrorCode(err) != entropy.CodeNotFound {
 		t.Errorf("retrying an actor whose files were deleted gave %v", err)
-	}
-}
-
-func TestActorHistoryIsMeasuredUnlessARuleDecides(t *testing.T) {
-	l, _ := countingLab(t)
-	measure := func(large int64) int64 {
-		sizes, err := fabric.ActorHistory(l.ctx, l.control, large)
-		l.must(err)
-		return sizes["counter"]
-	}
-	if n := measure(1); n != 0 {
-		t.Errorf("%d bytes are reported although a rule limits them", n)
-	}
-	l.changeRetention(func(r *service.Retention) { r.Rules = nil })
-	if n := measure(1); n < 10_000 || n > 100_000 || measure(n+1) != 0 {
-		t.Errorf("50 turns have %d bytes, and %d below the threshold", n, measure(n+1))
-	}
-	l.changeRetention(func(r *service.Retention) {
-		r.Set(service.RetentionRule{Labels: map[string]string{jobs.LabelKind: "counter"}})
-	})
-	if n := measure(1); n != 0 {
-		t.Errorf("%d bytes are reported although a rule keeps them for ever", n)
 	}
 }

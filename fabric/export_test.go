@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/retention"
 	"github.com/entropy-fabric/entropy/persistence/artifact"
@@ -66,6 +67,15 @@ func PruneLedger(ctx context.Context, c *Control) { c.analysis.PruneLedger(ctx, 
 // PruneAt applies the retention policy as of the given time.
 func PruneAt(ctx context.Context, c *Control, now time.Time, dry bool) (service.PruneReport, error) {
 	return c.retention.PruneAt(ctx, now, dry)
+}
+
+// RunRelays delivers the journal's events to the ledger, like [Control.Run], but without network I/O that would stop virtual time.
+func RunRelays(ctx context.Context, c *Control) { c.relays.run(ctx) }
+
+// AppendAsIs adds an entity's change to the journal, without the actors' knowledge.
+func AppendAsIs(ctx context.Context, c *Control, change core.Change) error {
+	_, err := c.journal.Append(ctx, change)
+	return err
 }
 
 // PruneAtWithGate is like [PruneAt]. If any job has expired, it calls gate between the selection and the first removal.

@@ -14,6 +14,9 @@ const KindActorKind = "kind"
 // LabelKind is the label that holds the kind of a named actor. Only the control plane sets it.
 const LabelKind = "entropy.kind"
 
+// DefaultHistory is the [ActorKind.History] of a new kind. A finished runner is kept equally long.
+const DefaultHistory = core.Duration(7 * 24 * time.Hour)
+
 // The types of an [ActorKind]'s events.
 const (
 	ActorKindDefined  = "kind.defined"  // its attrs are the ActorKind
@@ -32,6 +35,10 @@ type ActorKind struct {
 	OwnedSince time.Time `json:"owned_since"` // when the owner created it or took it over
 	DefinedBy  string    `json:"defined_by"`
 	DefinedAt  time.Time `json:"defined_at"`
+
+	// History is how long its actors' handled messages and superseded states are kept, unless a retention rule applies to
+	// them. It is 0, which means forever, for a kind that was first defined by release 0.6.0 or earlier.
+	History core.Duration `json:"history,omitzero"`
 
 	Deploying bool `json:"deploying,omitempty"` // some of its actors may still be in a backoff, or have an earlier owner
 	Deleted   bool `json:"deleted,omitempty"`

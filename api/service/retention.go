@@ -10,7 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/joblabel"
 )
 
-// Retention determines how long finished jobs and actions are kept. The zero value keeps everything.
+// Retention determines how long finished jobs and actions are kept. The zero value keeps everything except old runners
+// and the old history of named actors; see [jobs.ActorKind.History].
 type Retention struct {
 	// Rules apply to jobs. The first matching rule applies, but among equally specific matches the longest retention
 	// wins. A job that matches no rule is kept.

@@ -13,7 +13,7 @@ const Compacted = "compacted:"
 
 // History reads and shortens the histories of actors.
 type History interface {
-	// Each calls f for the unfinished actors that have messages or a state. It may omit those with only a few events.
+	// Each calls f for the unfinished actors that have messages or a state. It may omit unnamed ones with only a few events.
 	Each(ctx context.Context, f func(*entropy.Job) error) error
 	// SeqBefore returns the seq of the last event before t, if the events' times ascend.
 	SeqBefore(ctx context.Context, t time.Time) (uint64, error)

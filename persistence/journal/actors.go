@@ -22,9 +22,12 @@ type actorHistory struct{ j *Journal }
 const lastSeqOfJob = `coalesce((SELECT seq FROM event WHERE entity = j.ordinal AND version = j.version),
 	(SELECT seq FROM kept_event WHERE entity = j.ordinal AND version = j.version), 1 << 62)`
 
+// isActor selects the jobs j that have had mail. A young named actor has no record r yet, because it has no attempts.
+const isActor = `(instr(j.grp, ' ` + jobs.LabelKind + `=') OR instr(r.record, '"mailbox":{'))`
+
 func (h actorHistory) Each(ctx context.Context, f func(*entropy.Job) error) error {
 	return h.j.eachJob(ctx, "SELECT "+jobColumns+" FROM job j "+jobJoins+
-		` WHERE +j.finished_ms IS NULL AND instr(r.record, '"mailbox":{') AND j.ordinal > ? ORDER BY j.ordinal LIMIT ?`, f)
+		" WHERE +j.finished_ms IS NULL AND "+isActor+" AND j.ordinal > ? ORDER BY j.ordinal LIMIT ?", f)
 }
 
 func (h actorHistory) EachEnded(ctx context.Context, actor entropy.JobID, seq uint64, f func(*entropy.Job) error) error {

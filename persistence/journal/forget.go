@@ -14,21 +14,11 @@ import (
 )
 
 // ForgetOperations removes the idempotency records of operations performed before the given time. A later retry of
-// such a call is treated as a new call. For the keys of named actors' messages, see [Journal.ForgetMessageKeys].
-func (j *Journal) ForgetOperations(ctx context.Context, before time.Time) (n int, err error) {
-	return j.forgetRecords(ctx, before, "TRUE")
-}
-
-// ForgetMessageKeys is like ForgetOperations, but removes only the keys of named actors' messages. A caller's key also stays
-// while its message waits. The key of an outbox entry stays exactly as long as the entry, whatever its age.
-func (j *Journal) ForgetMessageKeys(ctx context.Context, before time.Time) (n int, err error) {
-	return j.forgetRecords(ctx, before, "+principal = '"+outboxkey.CallerPrincipal+"'")
-}
-
-// forgetRecords removes, one page at a time, the spent keys of outbox entries and the old records that meet an SQL condition.
-func (j *Journal) forgetRecords(ctx context.Context, before time.Time, condition string) (n int, _ error) {
-	sql := "SELECT principal, id, digest, entity FROM operation WHERE (principal, id) > (?, ?) AND (+principal = ? OR at_ms < ? AND " +
-		condition + ") ORDER BY principal, id LIMIT ?"
+// such a call is treated as a new call. The key of a message to a named actor also stays while the message waits. The
+// key of an outbox entry stays exactly as long as the entry, whatever its age.
+func (j *Journal) ForgetOperations(ctx context.Context, before time.Time) (n int, _ error) {
+	const sql = `SELECT principal, id, digest, entity FROM operation WHERE (principal, id) > (?, ?) AND (+principal = ? OR at_ms < ?)
+		ORDER BY principal, id LIMIT ?`
 	for last := (core.OperationRecord{}); ; {
 		var page []core.OperationRecord
 		began, args := time.Now(), []driver.Value{last.Principal, last.ID, outboxkey.Principal, before.UnixMilli(), int64(stepEvents)}

@@ -56,17 +56,15 @@ func TestOutboxOutlivesItsJob(t *testing.T) {
 	check(false, time.Time{})
 }
 
-func TestForgetMessageKeysInPages(t *testing.T) {
+func TestForgetOperationsInPages(t *testing.T) {
 	j, later := open(t, Config{}), time.Now().AddDate(1, 0, 0)
 	changes := []core.Change{{Entity: "job:a", Operation: &core.OperationRecord{Principal: "admin", ID: "cancel", Digest: "-"}}}
 	for i := range stepEvents + 1 {
 		changes = append(changes, core.Change{Entity: "job:a", Operation: new(outboxkey.New("pruned", turnlog.EffectID{Index: i}, later))})
 	}
 	must(t, j, changes...)
-	keys, err1 := j.ForgetMessageKeys(t.Context(), later)
-	others, err2 := j.ForgetOperations(t.Context(), later)
-	if err := errors.Join(err1, err2); err != nil || keys != stepEvents+1 || others != 1 {
-		t.Errorf("forgot %d keys and %d other records; error %v", keys, others, err)
+	if n, err := j.ForgetOperations(t.Context(), later); err != nil || n != len(changes) {
+		t.Errorf("forgot %d of %d records; error %v", n, len(changes), err)
 	}
 }
 

@@ -87,6 +87,9 @@ func (s *Service) store(ctx context.Context, e *entry, k *jobs.ActorKind) error 
 	defer e.creating.Unlock()
 	k.DefinedAt = s.now()
 	k.OwnedSince = cmp.Or(k.OwnedSince, k.DefinedAt)
+	if k.History = jobs.DefaultHistory; e.kind() != nil {
+		k.History = e.kind().History
+	}
 	return s.record(ctx, e, jobs.ActorKindDefined, k)
 }
 

@@ -2,29 +2,58 @@ package retention
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
-// chooseActors selects the unfinished actors that have lived for longer than their rules keep jobs.
-func (k *Keeper) chooseActors(ctx context.Context, s *selection, keep *service.Retention, rules ruleSet, now time.Time) error {
+// leavesDefaults reports whether the rules that match an actor or a runner leave [jobs.DefaultHistory] in force: there is none, or
+// only the rule for all jobs, without a limit on their age.
+func (rules ruleSet) leavesDefaults() bool {
+	return len(rules) == 0 || rules[0].Specificity() == 0 && rules[0].Jobs == 0
+}
+
+// kindHistories holds the [jobs.ActorKind.History] of each kind that was ever defined, by its tenant and name.
+type kindHistories map[[2]string]entropy.Duration
+
+func (k *Keeper) loadKinds(ctx context.Context) (kindHistories, error) {
+	kinds := kindHistories{}
+	return kinds, k.journal.Documents(ctx, jobs.KindActorKind, func(d core.Document) error {
+		kind := d.(*jobs.ActorKind)
+		kinds[[2]string{kind.Tenant, kind.Name}] = kind.History
+		return nil
+	})
+}
+
+// of returns how long an unfinished actor's history is kept; 0 means forever.
+func (kinds kindHistories) of(j *entropy.Job, rules ruleSet) (longest entropy.Duration) {
+	tied := rules.forJob(j)
+	if n := j.Spec.Named; n != nil && tied.leavesDefaults() {
+		return kinds[[2]string{j.TenantName(), n.Kind}]
+	}
+	for _, u := range tied {
+		if u.Jobs == 0 {
+			return 0
+		}
+		longest = max(longest, u.Jobs)
+	}
+	return longest
+}
+
+// chooseActors selects the unfinished actors that have lived for longer than their history is kept.
+func (k *Keeper) chooseActors(ctx context.Context, s *selection, keep *service.Retention, kinds kindHistories, now time.Time) error {
 	var latest time.Time
 	s.actors = map[entropy.JobID]time.Time{}
+	rules := rulesOf(keep)
 	err := k.journal.Actors().Each(ctx, func(j *entropy.Job) error {
-		tied := rules.matching(func(u *ruleUse) bool { return u.Fits(j.QueueName(), j.Spec.Labels) })
-		if len(tied) == 0 || keep.Pins(j) || slices.ContainsFunc(tied, func(u *ruleUse) bool { return !older(j.CreatedAt, u.Jobs, now) }) {
-			return nil
-		}
-		var longest time.Duration
-		for _, u := range tied {
-			longest = max(longest, u.Jobs.D())
-		}
-		if s.actors[j.ID] = now.Add(-longest); s.actors[j.ID].After(latest) {
-			latest = s.actors[j.ID]
+		if kept := kinds.of(j, rules); older(j.CreatedAt, kept, now) && !keep.Pins(j) {
+			if s.actors[j.ID] = now.Add(-kept.D()); s.actors[j.ID].After(latest) {
+				latest = s.actors[j.ID]
+			}
 		}
 		return nil
 	})

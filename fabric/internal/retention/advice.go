@@ -39,12 +39,16 @@ func (k *Keeper) MeasureActorHistory(ctx context.Context, large int64) error {
 	if err != nil {
 		return err
 	}
-	kinds := map[string]kindHistory{}
+	histories, err := k.loadKinds(ctx)
+	if err != nil {
+		return err
+	}
+	kinds, rules := map[string]kindHistory{}, rulesOf(&policy.Retention)
 	info, err := os.Stat(filepath.Join(k.dir, k.file))
 	if err == nil && info.Size() >= large {
 		err = k.journal.Actors().Each(ctx, func(j *entropy.Job) error {
 			h := kindHistory{queue: j.QueueName(), labels: j.Spec.Labels}
-			if n := j.Spec.Named; n != nil && !policy.Retention.Pins(j) && !h.decided(&policy.Retention) {
+			if n := j.Spec.Named; n != nil && !policy.Retention.Pins(j) && !h.decided(&policy.Retention) && histories.of(j, rules) == 0 {
 				h.bytes = kinds[n.Kind].bytes + int64(j.Version)*eventSize + j.Mail().Stored
 				kinds[n.Kind] = h
 			}

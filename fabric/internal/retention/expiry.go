@@ -43,11 +43,7 @@ func (all expiries) with(keep *service.Retention, at time.Time) expiries {
 // or projectAge.
 func (all expiries) cover(j *entropy.Job, part func(*ruleUse) entropy.Duration) bool {
 	return j.FinishedAt != nil && slices.ContainsFunc(all, func(e expiry) bool {
-		rules := make(ruleSet, len(e.Retention.Rules))
-		for i := range rules {
-			rules[i] = &ruleUse{RetentionRule: &e.Retention.Rules[i]}
-		}
-		tied := rules.matching(func(u *ruleUse) bool { return u.Fits(j.QueueName(), j.Spec.Labels) })
+		tied := rulesOf(&e.Retention).forJob(j)
 		return tied.expired(part, j.FinishedAt.Truncate(time.Millisecond), e.At) && !e.Retention.Pins(j)
 	})
 }

@@ -139,14 +139,18 @@ func (k *Keeper) PruneAt(ctx context.Context, now time.Time, dry bool) (service.
 func (k *Keeper) prune(ctx context.Context, policy *entropy.Policy, now, since time.Time, dry bool) (r service.PruneReport, err error) {
 	r = service.PruneReport{DryRun: dry, At: now.UTC()}
 	keep := &policy.Retention
-	if len(keep.Rules) == 0 && keep.Actions == 0 {
-		r.Note = "no retention is set: everything is kept"
-		if !dry {
-			_, err = k.journal.ForgetMessageKeys(ctx, now.Add(-operationsKept))
-		}
+	kinds, err := k.loadKinds(ctx)
+	if err != nil {
 		return r, err
 	}
+	if len(keep.Rules)+len(kinds) == 0 && keep.Actions == 0 {
+		r.Note = "no retention is set: everything is kept"
+		return r, nil
+	}
 	s, err := k.choose(ctx, keep, now, since)
+	if err == nil {
+		err = k.chooseActors(ctx, s, keep, kinds, now)
+	}
 	if err != nil {
 		return r, err
 	}

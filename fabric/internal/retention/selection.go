@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
+	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 	"github.com/entropy-fabric/entropy/internal/pages"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 	"github.com/entropy-fabric/entropy/persistence/journal"
@@ -90,6 +91,10 @@ func (k *Keeper) choose(ctx context.Context, keep *service.Retention, now, since
 		tied := rules.matching(func(u *ruleUse) bool {
 			return (u.Queue == "" || u.Queue == e.Queue) && (len(u.Labels) == 0 || u.labeled[e.No])
 		})
+		if runnerid.Is(e.ID) && tied.leavesDefaults() && older(e.FinishedAt, jobs.DefaultHistory, now) {
+			s.take(e)
+			return nil
+		}
 		size := int64(0)
 		if slices.ContainsFunc(tied, func(u *ruleUse) bool { return u.MaxBytes > 0 }) {
 			j, err := k.journal.Job(ctx, entropy.JobID(e.ID))
@@ -101,9 +106,6 @@ func (k *Keeper) choose(ctx context.Context, keep *service.Retention, now, since
 		s.judgeJob(e, size, tied, now, since)
 		return nil
 	})
-	if err == nil {
-		err = k.chooseActors(ctx, s, keep, rules, now)
-	}
 	if err != nil || keep.Actions == 0 {
 		return s, err
 	}
@@ -212,15 +214,27 @@ func (u *ruleUse) count(size int64, alone bool) bool {
 
 type ruleSet []*ruleUse
 
+func rulesOf(keep *service.Retention) ruleSet {
+	rules := make(ruleSet, len(keep.Rules))
+	for i := range rules {
+		rules[i] = &ruleUse{RetentionRule: &keep.Rules[i]}
+	}
+	return rules
+}
+
+// loadRules is like rulesOf, and also finds the jobs that have each rule's labels.
 func (k *Keeper) loadRules(ctx context.Context, keep *service.Retention) (rules ruleSet, err error) {
-	for i := range keep.Rules {
-		u := &ruleUse{RetentionRule: &keep.Rules[i]}
+	rules = rulesOf(keep)
+	for _, u := range rules {
 		if u.labeled, err = k.journal.Labeled(ctx, u.Labels); err != nil {
 			return nil, err
 		}
-		rules = append(rules, u)
 	}
 	return rules, nil
+}
+
+func (rules ruleSet) forJob(j *entropy.Job) ruleSet {
+	return rules.matching(func(u *ruleUse) bool { return u.Fits(j.QueueName(), j.Spec.Labels) })
 }
 
 // matching returns the first rule for which fits is true, and any other such rules that are equally specific.

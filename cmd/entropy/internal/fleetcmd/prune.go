@@ -18,7 +18,7 @@ import (
 )
 
 const pruneLong = `Apply the retention rules now. The control plane also does this once a day. Without rules,
-everything is kept; see entropy retention.
+only old runners and the old history of named actors are deleted; see entropy retention.
 
 A job is deleted together with its events, output and artifacts. Its events are first
 written to the archive in the control plane's data directory, which entropy events --archive DIR
@@ -28,7 +28,11 @@ const retentionLong = `Set how long finished jobs and actions are kept. Without 
 
 A rule applies to the jobs in a queue, to jobs with certain labels, or to all jobs. If several
 rules match a job, the most specific one applies; of equally specific rules, the one that keeps
-the job longer. Jobs and actions are kept for at least 7 days.`
+the job longer. Jobs and actions are kept for at least 7 days.
+
+Named actors have a built-in rule: their handled messages, superseded states and finished runners
+are kept for 7 days. Any rule that matches them replaces it, except a rule for all jobs that has
+no --jobs. A kind that release 0.6.0 or earlier defined keeps its history until you set a rule.`
 
 func pruneCommand(a *cli.App) *cobra.Command {
 	var req service.PruneRequest
@@ -266,6 +270,9 @@ func retentionTable(r *service.Retention) *cli.Table {
 			files += " (--here projects: " + forever(rule.Projects, "") + ")"
 		}
 		t.Row(which, forever(rule.Jobs, "forever"), most, forever(rule.Output, "with the job"), files)
+	}
+	if !slices.ContainsFunc(r.Rules, func(r service.RetentionRule) bool { return r.Specificity() == 0 && r.Jobs > 0 }) {
+		t.Row("runners, and history of new kinds (built in)", forever(jobs.DefaultHistory, ""), "no limit", "with the job", "with the job")
 	}
 	if len(r.Rules) == 0 {
 		t.Row("all", "forever", "no limit", "with the job", "with the job")
