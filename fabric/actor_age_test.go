@@ -67,21 +67,29 @@ func (l *agingLab) until(id entropy.JobID, ok func(*entropy.Job) bool) (j *entro
 	return j
 }
 
-// pruneAfter prunes in the future, and returns the number of removed jobs and the types of an actor's remaining events.
+// pruneAfter prunes in the future, and returns the number of removed jobs other than runners, and the types of an actor's remaining events.
 func (l *agingLab) pruneAfter(days int, id entropy.JobID) (int, map[string]int) {
 	l.settle(70)
-	r, err := fabric.PruneAt(l.ctx, l.control, time.Now().Add(time.Duration(days)*oneDay), false)
-	l.must(err)
 	reader, err := journal.OpenReader(l.ctx, filepath.Join(l.dir, "journal.db"))
 	l.must(err)
 	defer reader.Close()
+	others := func() (n int) {
+		l.must(reader.EachJob(l.ctx, func(_ int64, j *entropy.Job) {
+			if j.RunnerOf() == "" {
+				n++
+			}
+		}))
+		return n
+	}
+	before := others()
+	l.ok(fabric.PruneAt(l.ctx, l.control, time.Now().Add(time.Duration(days)*oneDay), false))
 	events, err := reader.JobEvents(l.ctx, id, 1, 1<<40)
 	l.must(err)
 	types := map[string]int{}
 	for _, e := range events {
 		types[e.Type]++
 	}
-	return r.Jobs, types
+	return before - others(), types
 }
 
 // reopen restarts the control plane, and checks in between that its journal can be verified and repaired.
