@@ -23,8 +23,8 @@ const (
 // bankLab is three machines with workers. The first has the control plane, the second gets a standby, and the third has the clients.
 type bankLab struct{ first, second, third machine }
 
-// Long jobs hold every ordinary slot of the service's workers, so the Python bank has only their actor slots. It calls serve and
-// reuses its interpreters, some of which kill themselves in a turn.
+// Long jobs hold every ordinary slot of the service's workers, so the Python bank has only their actor slots. Some of its
+// runners kill themselves in a turn.
 func TestUnitsRunABankOnAFullCluster(t *testing.T) {
 	testenv.Release(t, "systemd")
 	b := newBankLab(t)
@@ -32,7 +32,7 @@ func TestUnitsRunABankOnAFullCluster(t *testing.T) {
 	b.third.run(`entropy submit --id batch --array 1-$((4 * $(nproc))) --cpus 1 -- sleep 9999`)
 	b.awaitFull(3)
 	bank.Trial{
-		Accounts: 10, Transfers: 600, Tellers: 8, Rejections: []string{"bad release"},
+		Accounts: 10, Transfers: 600, Tellers: 8,
 		Faults: []func(){b.killWorkers, b.killControl, b.serveOthers, b.addStandby, b.failOver, b.badDeploy},
 		NewTeller: func() bank.Teller {
 			return bank.StartTeller(t, b.third.command(t.Context(), "run", b.third.number, alice+bankProgram+"teller"))
@@ -112,12 +112,12 @@ func (b bankLab) failOver() {
 	b.third.until("entropy workers")
 }
 
-// badDeploy waits until the bad code has both rejected an ask and held an actor, and then takes it back.
+// badDeploy waits until the bad code has both failed an ask and held an actor, and then takes it back.
 func (b bankLab) badDeploy() {
 	const request = ` '{"To": "", "From": ""}'`
 	held := "account/" + bank.AccountName(1)
 	b.deploy("bad")
-	b.third.fails(alice+"entropy send --ask --timeout 5m account/asked"+request, "rejected.*bad release")
+	b.third.fails(alice+"entropy send --ask --timeout 5m account/asked"+request, "failed.*bad release")
 	b.third.run(alice + "entropy send " + held + request)
 	b.third.within(2*time.Minute, alice+"entropy status | grep 'held actor' && entropy job "+held+" | grep 'bad release'")
 	b.deploy("good")

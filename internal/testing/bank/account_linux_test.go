@@ -6,7 +6,9 @@ import (
 	"log"
 	"math/rand/v2"
 	"os"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
@@ -17,8 +19,7 @@ import (
 // TestMain runs the accounts' worker instead of the tests if BANK_WORKER names one.
 func TestMain(m *testing.M) {
 	if name := os.Getenv("BANK_WORKER"); name != "" {
-		conf := fabric.WorkerConfig{DataDir: name, TokenFile: "a/worker.token"}
-		conf.Name, conf.Slots = entropy.WorkerID(name), 4
+		conf := fabric.WorkerConfig{DataDir: name, Name: entropy.WorkerID(name), TokenFile: "a/worker.token"}
 		log.Fatal(fabric.Serve(context.Background(), conf, accounts.Handle(handle)))
 	}
 	os.Exit(leftovers.Run(m))
@@ -31,6 +32,9 @@ var accounts = job.DefineActor[account, Message]("account")
 
 // handle changes the state and sends before it fails or rejects, so that any leak shows in the balances.
 func handle(t *job.Turn, a *account, m Message) (reply any, err error) {
+	if strings.HasPrefix(t.Name(), visitor) {
+		return linger(), nil
+	}
 	if a.In == nil {
 		a.In, a.Out = map[string]int{}, map[string]int{}
 	}
@@ -59,4 +63,12 @@ func handle(t *job.Turn, a *account, m Message) (reply any, err error) {
 		return nil, job.Permanent(errors.New("insufficient funds"))
 	}
 	return reply, nil
+}
+
+// linger occupies a runner while there is a crowd, and returns its worker's name.
+func linger() string {
+	if _, err := os.Stat("crowd"); err == nil {
+		<-time.After(time.Second)
+	}
+	return os.Getenv("BANK_WORKER")
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
@@ -20,6 +21,7 @@ type Message struct {
 	ID       int // of a transfer; of a credit, its number among those from the same account
 	From, To string
 	Cents    int
+	Key      string `json:",omitempty"` // of the ask, if the teller may have to repeat it
 }
 
 // receipt is the reply to a transfer: its ID, a random code, and the balance after it.
@@ -45,9 +47,9 @@ func AccountName(i int) string { return fmt.Sprintf("Zoë/%d@example.org", i) }
 type Trial struct {
 	Accounts, Transfers, Tellers int
 
-	NewTeller  func() Teller
-	Faults     []func()
-	Rejections []string // the reasons besides a lack of funds for which an account may reject a transfer
+	NewTeller func() Teller
+	Prepare   func() // if not nil, it is called before each fault's share of the transfers
+	Faults    []func()
 }
 
 // Run makes random transfers from concurrent tellers, injects each fault among its share of them, and audits the result.
@@ -55,7 +57,7 @@ func (tr Trial) Run(t *testing.T) {
 	t.Logf("seed %d", *seed)
 	random, transfers := rand.New(rand.NewPCG(*seed, 0)), make([]transfer, tr.Transfers) //nolint:gosec // a seed must repeat the run
 	for i := range transfers {
-		transfers[i].Message = Message{i, AccountName(random.IntN(tr.Accounts)), AccountName(random.IntN(tr.Accounts)), 1 + random.IntN(100)}
+		transfers[i].Message = Message{i, AccountName(random.IntN(tr.Accounts)), AccountName(random.IntN(tr.Accounts)), 1 + random.IntN(100), entropy.NewID()}
 	}
 	queue, done := make(chan *transfer, tr.Transfers), make(chan error, tr.Transfers)
 	var group sync.WaitGroup
@@ -64,11 +66,14 @@ func (tr Trial) Run(t *testing.T) {
 		ask := tr.NewTeller()
 		group.Go(func() {
 			for next := range queue {
-				done <- tr.pay(ask, next)
+				done <- next.pay(ask)
 			}
 		})
 	}
 	for i, fault := range tr.Faults {
+		if tr.Prepare != nil {
+			tr.Prepare()
+		}
 		start, share := time.Now(), transfers[i*tr.Transfers/len(tr.Faults):(i+1)*tr.Transfers/len(tr.Faults)]
 		for j := range share {
 			queue <- &share[j]
@@ -84,11 +89,13 @@ func (tr Trial) Run(t *testing.T) {
 	tr.audit(t, slices.DeleteFunc(transfers, func(t transfer) bool { return t.reply == nil }))
 }
 
-// pay makes a transfer. An expected rejection is no error.
-func (tr Trial) pay(ask Teller, t *transfer) error {
+// pay makes a transfer. A lack of funds is no error.
+func (t *transfer) pay(ask Teller) error {
 	rejected, err := ask(t.From, t.Message, &t.reply)
-	expected := func(reason string) bool { return strings.Contains(rejected, reason) }
-	if rejected == "" || expected("insufficient funds") || slices.ContainsFunc(tr.Rejections, expected) {
+	if rejected != "" {
+		t.reply = nil // a restore may have undone an earlier reply
+	}
+	if rejected == "" || strings.Contains(rejected, "insufficient funds") {
 		return err
 	}
 	return fmt.Errorf("transfer %d: %s", t.ID, rejected)

@@ -13,17 +13,19 @@ func TestBank(t *testing.T) {
 
 func TestSmallBank(t *testing.T) {
 	testenv.Integration(t)
-	newGoBank(t).run(12, 350, 16)
+	newGoBank(t).run(12, 400, 16)
 }
 
-// The accounts have the form of release 0.5.0: they call turns, and each wake starts a process.
 func TestPythonBank(t *testing.T) {
 	testenv.Release(t, "storms")
 	newPythonBank(t).run(10, 700, 8)
 }
 
 func (b *bank) run(size, count, tellers int) {
-	faults := []func(){b.killWorkers, b.killControl, b.outage, b.badDeploy, b.killAll, b.addStandby, b.failOver}
-	Trial{Accounts: size, Transfers: count, Tellers: tellers, NewTeller: b.newTeller, Faults: faults}.Run(b.t)
+	faults := []func(){b.killWorkers, b.killControl, b.outage, b.badDeploy, b.killAll, b.restore, b.addStandby, b.failOver}
+	for i, fault := range faults {
+		faults[i] = b.amidCrowd(fault)
+	}
+	Trial{Accounts: size, Transfers: count, Tellers: tellers, NewTeller: b.restorableTeller, Prepare: b.gatherCrowd, Faults: faults}.Run(b.t)
 	b.verify()
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -20,8 +21,6 @@ import (
 
 const private = " --no-gossip --no-discovery"
 
-var quickRetry = job.Retry{Backoff: job.Duration(100 * time.Millisecond), BackoffCap: job.Duration(2 * time.Second)}
-
 // bank is a cluster that runs the accounts.
 type bank struct {
 	*testbed.Bed
@@ -35,6 +34,11 @@ type bank struct {
 
 	deploy    func(release string)
 	newTeller func() Teller
+	visitors  int // for each runner; well above the turns that it can run at once
+	crowd     *crowd
+
+	restoring sync.RWMutex
+	restores  int
 }
 
 func newBank(t *testing.T) *bank {
@@ -57,20 +61,26 @@ func newGoBank(t *testing.T) *bank {
 	for _, name := range []string{"go1", "go2"} {
 		b.workers = append(b.workers, b.Start(name, "env BANK_RELEASE=$(cat release) BANK_WORKER="+name+" bank"))
 	}
-	b.check(b.client.DefineKind(b.ctx, "account", job.Spec{Handler: "account", Retry: quickRetry}))
+	b.check(b.client.DefineKind(b.ctx, "account", job.Spec{Handler: "account"}))
 	b.deploy = func(release string) {
 		b.Sh("echo %s > release", release)
 		b.killWorkers()
 	}
-	b.newTeller = func() Teller { return b.askInGo }
+	b.newTeller, b.visitors = func() Teller { return b.askInGo }, 450
 	return b
 }
 
 func (b *bank) askInGo(name string, m Message, reply any) (rejected string, err error) {
-	if err = accounts.Named(name).Ask(b.ctx, b.client, m, reply); errors.Is(err, job.ErrRejected) {
-		return err.Error(), nil
+	key := job.Key(m.Key)
+	for m.Key = ""; ; {
+		switch err = accounts.Named(name).Ask(b.ctx, b.client, m, reply, key); {
+		case errors.Is(err, job.ErrRejected):
+			return err.Error(), nil
+		case !errors.Is(err, job.ErrTurnFailed):
+			return "", err
+		}
+		<-time.After(100 * time.Millisecond)
 	}
-	return "", err
 }
 
 func newPythonBank(t *testing.T) *bank {
@@ -81,10 +91,11 @@ func newPythonBank(t *testing.T) *bank {
 	b.workers = []*testbed.Process{b.startWorker("w1"), b.startWorker("w2")}
 	b.deploy = func(release string) {
 		b.Sh("echo %s > next; mv next release", release)
-		spec := job.Spec{Command: []string{python, b.Dir + "/bank.py", "turns"}, Env: map[string]string{"BANK_RELEASE": release}, Retry: quickRetry}
+		spec := job.Spec{Command: []string{python, b.Dir + "/bank.py", "serve"}, Env: map[string]string{"BANK_RELEASE": release}}
 		b.check(b.client.DefineKind(b.ctx, "account", spec))
 	}
 	b.deploy("good")
+	b.visitors = 2
 	b.newTeller = func() Teller { return StartTeller(t, b.Command("exec "+python+" bank.py teller")) }
 	return b
 }
@@ -95,7 +106,7 @@ func (b *bank) check(err error) {
 }
 
 func (b *bank) startWorker(name string) *testbed.Process {
-	const flags = " --slots 4 --token-file a/worker.token --run-as worker --limits off --container-runtime none"
+	const flags = " --token-file a/worker.token --run-as worker --limits off --container-runtime none"
 	return b.Start(name, "entropy worker --name "+name+" --data "+name+flags+private)
 }
 
@@ -119,24 +130,51 @@ func (b *bank) killAll() {
 
 func (b *bank) outage() {
 	b.Sh("touch outage")
-	b.awaitHeld(AccountName(0), "database is down")
+	b.awaitFailure(AccountName(0), "database is down")
 	b.Sh("rm outage")
 }
 
 func (b *bank) badDeploy() {
 	b.deploy("bad")
-	b.awaitHeld(AccountName(1), "bad release")
+	b.awaitFailure(AccountName(1), "bad release")
 	b.deploy("good")
 }
 
-// awaitHeld sends messages to an account until it is held for a reason.
-func (b *bank) awaitHeld(name, why string) {
-	await.Until(b.t, name+" to be held: "+why, func() bool {
+// awaitFailure sends messages to an account until it backs off for a reason.
+func (b *bank) awaitFailure(name, why string) {
+	await.Until(b.t, name+" to fail: "+why, func() bool {
 		b.check(accounts.Named(name).Send(b.ctx, b.client, Message{}))
 		j, err := b.client.NamedActor(b.ctx, "", jobs.ActorName{Kind: "account", Name: name})
 		b.check(err)
-		return j.Actor != nil && j.Actor.HeldSince != nil && strings.Contains(j.Actor.LastError, why)
+		return j.Actor != nil && j.State == entropy.Retrying && strings.Contains(j.Actor.LastError, why)
 	})
+}
+
+// restore replaces the control plane with a backup, while the transfers go on. The turns since the backup are undone.
+func (b *bank) restore() {
+	b.restoring.Lock()
+	defer b.restoring.Unlock()
+	b.Sh("entropy backup --data a --to backups")
+	b.primary.Kill()
+	b.Sh("mv a lost; entropy restore backups --data a; entropy promote --old-is-dead --data a")
+	b.primary.Restart()
+	b.restores++
+}
+
+// restorableTeller repeats an ask whose reply may be newer than a restored backup.
+func (b *bank) restorableTeller() Teller {
+	ask, restores := b.newTeller(), func() int {
+		b.restoring.RLock()
+		defer b.restoring.RUnlock()
+		return b.restores
+	}
+	return func(name string, m Message, reply any) (rejected string, err error) {
+		for before := -1; before != restores(); {
+			before = restores()
+			rejected, err = ask(name, m, reply)
+		}
+		return rejected, err
+	}
 }
 
 func (b *bank) addStandby() {

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// Teller asks an account, and decodes its reply or returns the reason for its rejection. It serves one goroutine at a time.
+// Teller asks an account, and decodes its reply or returns the reason for its rejection. It repeats an ask whose turn
+// fails. It serves one goroutine at a time.
 type Teller func(name string, m Message, reply any) (rejected string, err error)
 
 // StartTeller starts a command that runs "testdata/bank.py teller", and ends it with the test.
@@ -22,11 +23,14 @@ func StartTeller(t *testing.T, cmd *exec.Cmd) Teller {
 	requests, answers := json.NewEncoder(in), json.NewDecoder(out)
 	return func(name string, m Message, reply any) (string, error) {
 		answer := struct {
-			Reply    any
-			Rejected string
+			Reply           any
+			Rejected, Error string
 		}{Reply: reply}
 		if err := errors.Join(requests.Encode([]any{name, m}), answers.Decode(&answer)); err != nil {
 			return "", fmt.Errorf("ask %s through a teller: %w", name, err)
+		}
+		if answer.Error != "" {
+			return "", errors.New(answer.Error)
 		}
 		return answer.Rejected, nil
 	}

@@ -1,7 +1,7 @@
 """The accounts of account_linux_test.go in Python.
 
-usage: bank.py turns | serve    runs the accounts, in the form of release 0.5.0 or in today's
-       bank.py define KIND      defines a kind that calls serve and reuses its interpreters
+usage: bank.py serve            runs the accounts
+       bank.py define KIND      defines a kind of accounts
        bank.py teller           makes the asks on its standard input
        bank.py who KIND LABEL   asks ten actors about their interpreters
 
@@ -14,6 +14,7 @@ import pathlib
 import random
 import signal
 import sys
+import time
 
 import entropy_fabric as ef
 
@@ -25,6 +26,8 @@ LABELS, NAMES = set(), set()  # of the questions that this process has answered,
 
 def account(turn, a, m):
     reply = None
+    if turn.name.startswith("visitor-"):
+        return linger()
     if "Label" in m:
         return describe(turn, m["Label"])
     if to := m["To"]:
@@ -49,6 +52,13 @@ def account(turn, a, m):
     return reply
 
 
+def linger():
+    """Occupies this runner while there is a crowd, and returns its worker's name."""
+    if (HOME / "crowd").exists():
+        time.sleep(1)
+    return pathlib.Path.cwd().relative_to(HOME).parts[0]
+
+
 def crash_once(turn):
     """Kills this process, which the death of its worker does not."""
     mark = HOME / f"crashed-{turn.id.encode().hex()}"
@@ -66,17 +76,27 @@ def describe(turn, label):
 
 
 def define(kind):
-    ef.Client().define(kind, ["python3", "-B", str(HOME / "bank.py"), "serve"], reuse=True, retry={"backoff": "100ms", "backoff_cap": "2s"})
+    ef.Client().define(kind, ["python3", "-B", str(HOME / "bank.py"), "serve"])
 
 
 def teller():
     client = ef.Client()
     for name, m in map(json.loads, sys.stdin):
         try:
-            answer = {"Reply": client.actor("account", name).ask(m, "1h")}
-        except ef.Rejected as e:
-            answer = {"Rejected": e.message}
+            answer = ask(client.actor("account", name), m)
+        except ef.EntropyError as e:
+            answer = {"Error": str(e)}
         print(json.dumps(answer), flush=True)
+
+
+def ask(actor, m):
+    while True:
+        try:
+            return {"Reply": actor.ask(m, "1h", key=m.get("Key"))}
+        except ef.TurnFailed:
+            time.sleep(0.1)
+        except ef.Rejected as e:
+            return {"Rejected": e.message}
 
 
 def who(kind, label):
@@ -86,7 +106,7 @@ def who(kind, label):
 
 
 verb, *args = sys.argv[1:]
-if verb in ("turns", "serve"):
-    getattr(ef.current(), verb)(account, {"Cents": 0, "Receipts": [], "Out": {}, "In": {}, "OutOfOrder": 0})
+if verb == "serve":
+    ef.current().serve(account, {"Cents": 0, "Receipts": [], "Out": {}, "In": {}, "OutOfOrder": 0})
 else:
     {"define": define, "teller": teller, "who": who}[verb](*args)
