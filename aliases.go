@@ -284,6 +284,8 @@ type BulkReply = jobs.BulkReply
 //		Limit  int    // jobs per page; 0 means 100, at most MaxBatch
 //		Cursor string // Next from the previous page
 //
+//		// OmitActors leaves out unfinished named actors. The control plane sets it; see JobFilter.Listed.
+//		OmitActors bool
 //		// OmitEnv lets a listing leave out Spec.Env, which is often most of a job.
 //		OmitEnv bool
 //		// Fold shortens a listing of array members. Members on one page that have never started, and have the same state,
@@ -988,6 +990,7 @@ type EventPage = service.EventPage
 //		Offset  int64         // in bytes; a negative offset counts back from the end
 //		Limit   int           // bytes; 0 means 1 MiB
 //		Wait    time.Duration // how long to wait for new output
+//		Cursor  string        // of the previous chunk
 //	}
 //
 // For the definition and any methods, see [github.com/entropy-fabric/entropy/api/service.LogQuery]:

@@ -56,6 +56,7 @@ func (c *actorContest) compete(ctx context.Context, rows []string, to string) er
 	if err := errors.Join(c.startEntropy(ctx, dir), c.startRestate(ctx, filepath.Join(dir, "restate"))); err != nil {
 		return err
 	}
+	defer c.stopRunners(context.WithoutCancel(ctx))
 	quick := "| actors | callers | Go | Python | Restate | Go ÷ Restate | Python ÷ Restate | Python ÷ Go |\n|--:|--:|--:|--:|--:|--:|--:|--:|\n"
 	waiting := "| actors | callers | a turn waits | Go | Python | Python, `threads=128` | Restate |\n|--:|--:|--:|--:|--:|--:|--:|\n"
 	for _, text := range rows {
@@ -83,6 +84,11 @@ func (c *actorContest) compete(ctx context.Context, rows []string, to string) er
 		return nil
 	}
 	return insert(to, "actors", tables)
+}
+
+// stopRunners ends the runners, which would outlive their worker.
+func (c *actorContest) stopRunners(ctx context.Context) {
+	_, _ = shell(ctx, ".", c.entropy.env, `for j in $($E ps -q); do $E cancel $j; $E wait $j; done`) // wait fails for a canceled job
 }
 
 // rates returns each contender's asks a second in one row.

@@ -19,7 +19,7 @@ import (
 // TestMain runs the accounts' worker instead of the tests if BANK_WORKER names one.
 func TestMain(m *testing.M) {
 	if name := os.Getenv("BANK_WORKER"); name != "" {
-		conf := fabric.WorkerConfig{DataDir: name, Name: entropy.WorkerID(name), TokenFile: "a/worker.token"}
+		conf := fabric.WorkerConfig{DataDir: name, Name: entropy.WorkerID(name), TokenFile: "a/worker.token", Slots: 1, ActorSlots: -1}
 		log.Fatal(fabric.Serve(context.Background(), conf, accounts.Handle(handle)))
 	}
 	os.Exit(leftovers.Run(m))
@@ -33,7 +33,7 @@ var accounts = job.DefineActor[account, Message]("account")
 // handle changes the state and sends before it fails or rejects, so that any leak shows in the balances.
 func handle(t *job.Turn, a *account, m Message) (reply any, err error) {
 	if strings.HasPrefix(t.Name(), visitor) {
-		return linger(), nil
+		return nil, linger(t.Context())
 	}
 	if a.In == nil {
 		a.In, a.Out = map[string]int{}, map[string]int{}
@@ -65,10 +65,10 @@ func handle(t *job.Turn, a *account, m Message) (reply any, err error) {
 	return reply, nil
 }
 
-// linger occupies a runner while there is a crowd, and returns its worker's name.
-func linger() string {
-	if _, err := os.Stat("crowd"); err == nil {
-		<-time.After(time.Second)
+// linger occupies a runner while there is a crowd.
+func linger(ctx context.Context) error {
+	for _, err := os.Stat("crowd"); err == nil && ctx.Err() == nil; _, err = os.Stat("crowd") {
+		<-time.After(100 * time.Millisecond)
 	}
-	return os.Getenv("BANK_WORKER")
+	return ctx.Err()
 }

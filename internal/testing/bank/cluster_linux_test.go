@@ -34,8 +34,7 @@ type bank struct {
 
 	deploy    func(release string)
 	newTeller func() Teller
-	visitors  int // for each runner; well above the turns that it can run at once
-	crowd     *crowd
+	visitors  int // the turns that a runner can run at once
 
 	restoring sync.RWMutex
 	restores  int
@@ -66,7 +65,7 @@ func newGoBank(t *testing.T) *bank {
 		b.Sh("echo %s > release", release)
 		b.killWorkers()
 	}
-	b.newTeller, b.visitors = func() Teller { return b.askInGo }, 450
+	b.newTeller, b.visitors = func() Teller { return b.askInGo }, 256
 	return b
 }
 
@@ -95,7 +94,7 @@ func newPythonBank(t *testing.T) *bank {
 		b.check(b.client.DefineKind(b.ctx, "account", spec))
 	}
 	b.deploy("good")
-	b.visitors = 2
+	b.visitors = 1
 	b.newTeller = func() Teller { return StartTeller(t, b.Command("exec "+python+" bank.py teller")) }
 	return b
 }
@@ -106,7 +105,7 @@ func (b *bank) check(err error) {
 }
 
 func (b *bank) startWorker(name string) *testbed.Process {
-	const flags = " --token-file a/worker.token --run-as worker --limits off --container-runtime none"
+	const flags = " --slots 1 --actor-slots 0 --token-file a/worker.token --run-as worker --limits off --container-runtime none"
 	return b.Start(name, "entropy worker --name "+name+" --data "+name+flags+private)
 }
 

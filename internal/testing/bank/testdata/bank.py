@@ -53,10 +53,9 @@ def account(turn, a, m):
 
 
 def linger():
-    """Occupies this runner while there is a crowd, and returns its worker's name."""
-    if (HOME / "crowd").exists():
-        time.sleep(1)
-    return pathlib.Path.cwd().relative_to(HOME).parts[0]
+    """Occupies this runner while there is a crowd."""
+    while (HOME / "crowd").exists():
+        time.sleep(0.1)
 
 
 def crash_once(turn):
