@@ -2,27 +2,36 @@ package content
 
 import (
 	"net/url"
+	"strings"
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/persistence/artifact"
 )
+
+// piecemeal is a store whose reads stop every 20 bytes, as at the end of a log's file. A NUL byte stands for a gap of 1,000.
+type piecemeal struct {
+	Store
+	logs map[entropy.AssignmentID]string
+}
+
+const gapNote = "\n[entropy: 1000 bytes of output are left out here]\n"
+
+func (s piecemeal) ReadLog(a entropy.AssignmentID, _ string, offset int64, _ int) ([]byte, int64, error) {
+	rest := strings.ReplaceAll(s.logs[a], "\x00", strings.Repeat("\x00", 1000))[offset:]
+	if after, gap := strings.CutPrefix(rest, strings.Repeat("\x00", 1000)); gap {
+		return []byte(gapNote + after), offset + int64(len(rest)), nil
+	}
+	piece, _, _ := strings.Cut(rest[:min(len(rest), 20-int(offset%20))], "\x00")
+	return []byte(piece), offset + int64(len(piece)), nil
+}
 
 // Two runners write at once, and a reader gets each of the actor's lines once and whole.
 func TestActorLogFollowsConcurrentRunners(t *testing.T) {
-	store, err := artifact.Open(artifact.Config{Dir: t.TempDir(), MaxLog: 160}) // beyond 80 bytes, a file holds 20
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer store.Close()
+	store := piecemeal{logs: map[entropy.AssignmentID]string{}}
 	log := actorLog{store, "stdout", "account/ann\t", []entropy.Attempt{{AssignmentID: "old"}, {AssignmentID: "new"}}}
-	write := func(a entropy.AssignmentID, text string) {
-		t.Helper()
-		if _, err := store.AppendLog(a, "stdout", store.LogSize(a, "stdout"), []byte(text)); err != nil {
-			t.Fatal(err)
-		}
-	}
+	write := func(a entropy.AssignmentID, text string) { store.logs[a] += text }
+	var err error
 	var cursor url.Values
 	expect := func(want string) {
 		t.Helper()
@@ -43,12 +52,6 @@ func TestActorLogFollowsConcurrentRunners(t *testing.T) {
 	expect("crash")
 	write("old", "account/ben\ta line that spans several files\n")
 	expect("")
-	end := store.LogSize("old", "stdout") + 1000
-	if err := store.SkipLog("old", "stdout", end); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := store.AppendLog("old", "stdout", end, []byte("account/ben\tother\naccount/ann\t5\n")); err != nil {
-		t.Fatal(err)
-	}
-	expect("\n[entropy: 1000 bytes of output are left out here]\n5\n")
+	write("old", "\x00account/ben\tother\naccount/ann\t5\n")
+	expect(gapNote + "5\n")
 }

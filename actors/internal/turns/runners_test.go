@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/internal/testing/turnlab"
 )
@@ -55,7 +56,7 @@ func (p *program) started() []entropy.JobID {
 
 // block lets time pass, and reports false if the runner is stopped first.
 func (p *program) block(a *turnlab.Attempt, d time.Duration) bool {
-	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(min(time.Until(end), 100*time.Millisecond)) {
+	for end := time.Now().Add(d); time.Now().Before(end); await.Elapse(min(time.Until(end), 100*time.Millisecond)) {
 		if j, err := p.Job(p.stopped, a.JobID); err != nil || j.CancelRequested || p.stopped.Err() != nil {
 			return false
 		}

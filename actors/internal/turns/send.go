@@ -74,7 +74,8 @@ func (m Manager) Send(ctx context.Context, to entropy.JobID, out jobs.Outgoing) 
 	if out.Delay > 0 {
 		return jobs.Sent{}, entropy.Errorf(entropy.CodeInvalid, "job %s is a named actor, which takes no delayed messages; its turns can set timers", to)
 	}
-	r, created, err := m.send(ctx, &jobs.NamedMessage{Tenant: j.TenantName(), To: *j.Spec.Named, Body: out.Body, Key: out.Key}, nil, func() (entropy.JobID, error) {
+	message := &jobs.NamedMessage{Tenant: j.TenantName(), To: *j.Spec.Named, Body: out.Body, Key: out.Key}
+	r, created, err := m.send(ctx, message, nil, func() (entropy.JobID, error) {
 		j, err := m.peek(ctx, to)
 		if err == nil && j.State.Terminal() {
 			err = entropy.Errorf(entropy.CodeConflict, "job %s has already finished (%s); the message was not stored", to, j.State)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/job"
 )
@@ -68,7 +69,7 @@ func handle(t *job.Turn, a *account, m Message) (reply any, err error) {
 // linger occupies a runner while there is a crowd.
 func linger(ctx context.Context) error {
 	for _, err := os.Stat("crowd"); err == nil && ctx.Err() == nil; _, err = os.Stat("crowd") {
-		<-time.After(100 * time.Millisecond)
+		await.Elapse(100 * time.Millisecond)
 	}
 	return ctx.Err()
 }

@@ -78,7 +78,7 @@ func (b *bank) askInGo(name string, m Message, reply any) (rejected string, err 
 		case !errors.Is(err, job.ErrTurnFailed):
 			return "", err
 		}
-		<-time.After(100 * time.Millisecond)
+		await.Elapse(100 * time.Millisecond) // a teller's backoff
 	}
 }
 
