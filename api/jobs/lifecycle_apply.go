@@ -44,7 +44,11 @@ func (j *Job) Apply(e JobEvent) error {
 	if !ok {
 		return fmt.Errorf("job %s: event %s is not allowed in state %q", j.ID, e.Type, j.State)
 	}
-	if err := j.checkEvent(&e); err != nil {
+	if j.onlyIfNamed(e.Type) {
+		if j.Spec.Named == nil {
+			return fmt.Errorf("job %s: event %s in state %s is only for a named actor", j.ID, e.Type, j.State)
+		}
+	} else if err := j.checkEvent(&e); err != nil {
 		return err
 	}
 	if e.Attrs.Outcome != "" || e.Type == JobReattached {
@@ -77,10 +81,6 @@ func (j *Job) Apply(e JobEvent) error {
 func (j *Job) checkEvent(e *JobEvent) error {
 	id := e.Attrs.AssignmentID
 	switch e.Type {
-	case JobParked, JobRetrying:
-		if j.Spec.Named == nil && (e.Type == JobParked || j.State == Scheduled) {
-			return fmt.Errorf("job %s: event %s in state %s is only for a named actor", j.ID, e.Type, j.State)
-		}
 	case JobLimitAnswered:
 		if e.Attrs.Limit == nil || id == "" || e.Attrs.Limit.AssignmentID != id {
 			return fmt.Errorf("job %s: event %s has no limit for assignment %q", j.ID, e.Type, id)
@@ -116,7 +116,7 @@ func (j *Job) checkEvent(e *JobEvent) error {
 			return fmt.Errorf("job %s: event %s names assignment %q, which holds no lease", j.ID, e.Type, id)
 		}
 	case JobReattached, JobLateFailure, JobSucceeded:
-		if finishes := j.State == Scheduled && j.Spec.Named != nil; !finishes && (id == "" || id != j.LastAcked) {
+		if id == "" || id != j.LastAcked {
 			return fmt.Errorf("job %s: event %s names assignment %q, the last ACKed is %q", j.ID, e.Type, id, j.LastAcked)
 		}
 	}

@@ -67,6 +67,11 @@ func (c FailTurn) decide(j *Job, now time.Time) (Decision, error) {
 	return one(JobRetrying, now, a), nil
 }
 
+// onlyIfNamed reports whether an event is allowed in the job's state only because a named actor has no attempts.
+func (j *Job) onlyIfNamed(event string) bool {
+	return event == JobParked || j.State == Scheduled && (event == JobRetrying || event == JobSucceeded)
+}
+
 // applyTurns applies an event to the record of a named actor.
 func (j *Job) applyTurns(e *JobEvent) {
 	a, m := j.ActorRecord(), e.Attrs.Mail

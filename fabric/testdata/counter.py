@@ -25,6 +25,7 @@ def count(turn, state, message):
 if sys.argv[1] == "define":
     kind, site = sys.argv[2:]
     command = [sys.executable, "counter.py", str(pathlib.Path.cwd()), kind]
-    ef.Client().define(kind, command, inputs=["counter.py"], reuse=kind.startswith("reused"), require={"site": site}, retry={"backoff": "1h", "backoff_cap": "1h"})
+    ef.Client().define(kind, command, inputs=["counter.py"], reuse=kind.startswith("reused"), require={"site": site},
+                       retry={"backoff": "1h", "backoff_cap": "1h"})
 else:
     ef.current().serve(count, {"n": 0})

@@ -154,12 +154,17 @@ var unordered = map[string]bool{
 	jobs.JobExecRequested: true,
 }
 
+// ofNamedActor reports whether an event shows that its job is a named actor, which has no steps to follow.
+func ofNamedActor(e *entropy.Event, attrs *skim.JobAttrs) bool {
+	return e.Type == jobs.JobParked || attrs.Spec != nil && attrs.Spec.Named != nil
+}
+
 func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []analyzer.Observation {
 	attrs, ok := skim.Job(e.Attrs)
 	if !ok || e.Type == jobs.JobEdited || e.Type == jobs.JobLimitAnswered { // an edited job stays in its series
 		return all
 	}
-	if e.Type == jobs.JobParked || attrs.Spec != nil && attrs.Spec.Named != nil {
+	if ofNamedActor(e, &attrs) {
 		m.jobs.remove(id)
 		return all
 	}

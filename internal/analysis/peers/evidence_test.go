@@ -8,8 +8,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 	"github.com/entropy-fabric/entropy/api/schedules"
+	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 )
 
 // succeed records a successful one-second run of a job.

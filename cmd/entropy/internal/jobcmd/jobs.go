@@ -97,9 +97,9 @@ func psCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "ps",
 		Short: "List unfinished jobs",
-		Long:  "List the jobs that have not finished. It has the filters and the output of entropy jobs,\n" +
+		Long: "List the jobs that have not finished. It has the filters and the output of entropy jobs,\n" +
 			"so it omits named actors unless you pass --label entropy.kind=KIND.",
-		Args:  cli.Argument(0, 0, ""),
+		Args: cli.Argument(0, 0, ""),
 	}
 	f.register(c.Flags())
 	c.Flags().BoolVarP(&all, "all", "a", false, "list finished jobs too")
