@@ -69,7 +69,7 @@ func (s *System) newParts() (p parts) {
 		Receipt: func(ctx context.Context, m jobs.NamedMessage) (jobs.NamedReceipt, error) {
 			return s.turns.Receipt(ctx, m)
 		}})
-	p.content = content.New(content.Config{Store: cfg.Store, Trees: trees, Jobs: s.jobs, Disk: p.disk, Bell: s.bell,
+	p.content = content.New(content.Config{Store: cfg.Store, Trees: trees, Jobs: s.jobs, Events: s.treeJournal.JobEvents, Disk: p.disk, Bell: s.bell,
 		Expired: cfg.Expired, Uploaded: s.noteOutput, Logger: cfg.Logger})
 	p.gate = &admission.Gate{Jobs: s.jobs, Records: s, Content: p.content, Disk: p.disk, Queued: new(admission.Queued),
 		Policy: s.policy.Load, LeaseTTL: cfg.LeaseTTL, User: cfg.User, CheckSecrets: cfg.CheckSecrets, CheckNotify: cfg.CheckNotify, Variables: cfg.Variables}

@@ -1,6 +1,7 @@
 package actors_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -191,6 +192,32 @@ func TestRunnerOfOneActor(t *testing.T) {
 		turns(a, jobs.TurnCommit{Turns: oneTurn(2).Turns, Error: "broken"}, "")
 		if l.define("new"); len(l.sys.SlowStarts()) > 0 || l.actor("a").Mail().Done != 2 {
 			t.Errorf("concerns %+v; mailbox %+v", l.sys.SlowStarts(), l.actor("a").Mail())
+		}
+	})
+}
+
+func TestHungTurnsAreNamedWhenNoRunnerFits(t *testing.T) {
+	inTurnLab(t, 1, func(l *turnLab) {
+		hung := l.tellNamed("hung", "1")
+		l.borrow()
+		r, err := l.askNamed("a", "1", "", 10*time.Second)
+		l.wantCode(err, "")
+		l.wantText(r.Obstacle, fmt.Sprintf("that of job %d, which has run for 10s", l.job(hung).Number), "pass threads to serve")
+	})
+}
+
+func TestActorLogOutlivesTheKindsLaterRunners(t *testing.T) {
+	inTurnLab(t, 1, func(l *turnLab) {
+		var first entropy.JobID
+		for i := range 12 {
+			first = cmp.Or(first, l.asleepWith(fmt.Sprint(i), "1"))
+			_, err := l.sys.AppendLog(l.w.ctx, jobs.LogUpload{JobID: l.runner.JobID, AssignmentID: l.runner.AssignmentID, Stream: "stdout"},
+				fmt.Appendf(nil, "k/%d\tline %[1]d\n", i))
+			l.wantCode(err, "")
+			l.endRunner()
+		}
+		if chunk, err := l.sys.Log(context.Background(), entropy.LogQuery{JobID: first, Stream: "stdout"}); err != nil || string(chunk.Data) != "line 0\n" {
+			t.Errorf("the log is %q, %v", chunk.Data, err)
 		}
 	})
 }

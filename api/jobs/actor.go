@@ -55,7 +55,9 @@ func (j *Job) ActorNotes() (notes []string) {
 	if a.Unread > 0 {
 		notes = append(notes, fmt.Sprintf("it left %s unread", messages(a.Unread)))
 	}
-	if a.Rejected > 0 {
+	if a.Rejected > 0 && j.Spec.Named != nil {
+		notes = append(notes, fmt.Sprintf("it rejected or failed on %s, most recently number %d", messages(a.Rejected), a.LastRejected))
+	} else if a.Rejected > 0 {
 		notes = append(notes, fmt.Sprintf("it rejected %s that it could not handle, most recently number %d", messages(a.Rejected), a.LastRejected))
 	}
 	if n := a.Unclaimed + a.Abandoned; n > 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
 	"github.com/entropy-fabric/entropy/actors/internal/disk"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/actors/internal/turnbox"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/sealed"
@@ -51,6 +52,7 @@ type Config struct {
 	Store   Store
 	Trees   *TreeCache
 	Jobs    *jobdir.Directory
+	Events  turnbox.Events
 	Disk    disk.Manager
 	Bell    *bell.Bell
 	Expired func(j *entropy.Job) (output, files bool) // reports whether retention has pruned a job's output and artifacts; may be nil

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"hash/crc32"
 	"math"
@@ -13,15 +14,17 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 	"github.com/entropy-fabric/entropy/internal/format/turnoutput"
 )
 
-// The log of a named actor is the output of its kind's recent runners, without the lines of other actors. Several runners
-// may write at once, so an offset into that text is not stable. The cursor has an offset for each runner's attempt instead.
+// The log of a named actor is the output of the runners that it and its kind had last, without the lines of other actors. Several
+// runners may write at once, so an offset into that text is not stable. The cursor has an offset for each runner's attempt instead.
 
 const (
-	shownRunners    = 8   // more are shown while more are unfinished
+	shownRunners    = 8   // of the kind, and of the actor; more are shown while more are unfinished
 	searchedRunners = 100 // a runner may outlive many later ones
+	searchedEvents  = 256 // of the actor
 )
 
 // readActorLog is like readLog, for a named actor. The log has one attempt, which ends whenever the kind has no runner.
@@ -70,27 +73,44 @@ func (s *Service) runnerAttempts(ctx context.Context, actor *entropy.Job) (attem
 		f.Until = *actor.FinishedAt
 	}
 	page, err := s.cfg.Jobs.Journal.Jobs(ctx, f)
-	if err != nil {
+	ids, unread := s.committers(ctx, actor)
+	if err := cmp.Or(err, unread); err != nil {
 		return nil, false, err
 	}
+	runners := slices.DeleteFunc(page.Jobs, func(j *entropy.Job) bool { return j.RunnerOf() == "" })
+	slices.SortStableFunc(runners, func(a, b *entropy.Job) int { return cmp.Compare(endOf(b), endOf(a)) })
+	for i, j := range runners {
+		if i < shownRunners || !j.State.Terminal() {
+			ids = append(ids, j.ID)
+		}
+	}
+	slices.Sort(ids) // they ascend with time
 	who := core.PrincipalFrom(ctx)
-	runners := slices.DeleteFunc(page.Jobs, func(j *entropy.Job) bool {
-		return j.RunnerOf() == "" || j.FilesDeletedAt != nil || who.Role == core.RoleJob && who.Name != string(j.ID)
-	})
-	latest := slices.SortedStableFunc(slices.Values(runners), func(a, b *entropy.Job) int { return cmp.Compare(endOf(b), endOf(a)) })
 	attempts = slices.Clone(actor.Attempts) // from before runners existed
-	for _, j := range slices.Backward(runners) {
-		if j.State.Terminal() && slices.Index(latest, j) >= shownRunners {
-			continue
-		}
-		if j, err = s.cfg.Jobs.FindJob(ctx, j.ID); entropy.ErrorCode(err) == entropy.CodeNotFound { // a listing omits some attempts
-			continue
-		} else if err != nil {
+	for _, id := range slices.Compact(ids) {
+		j, err := s.cfg.Jobs.FindJob(ctx, id) // a listing omits some attempts
+		switch {
+		case entropy.ErrorCode(err) == entropy.CodeNotFound:
+		case err != nil:
 			return nil, false, err
+		case j.FilesDeletedAt == nil && (who.Role != core.RoleJob || who.Name == string(id)):
+			attempts, live = append(attempts, j.Attempts...), live || !j.State.Terminal()
 		}
-		attempts, live = append(attempts, j.Attempts...), live || !j.State.Terminal()
 	}
 	return attempts, live, nil
+}
+
+// committers returns the runners that have committed an actor's last turns.
+func (s *Service) committers(ctx context.Context, actor *entropy.Job) (ids []entropy.JobID, _ error) {
+	events, err := s.cfg.Events(ctx, actor.ID, max(actor.Version, searchedEvents)-searchedEvents+1, actor.Version)
+	for i := len(events) - 1; i >= 0 && err == nil && len(ids) < shownRunners; i-- {
+		var attrs struct{ Principal string }
+		err = json.Unmarshal(events[i].Attrs, &attrs)
+		if _, id := entropy.SplitEntity(attrs.Principal); runnerid.Is(id) && !slices.Contains(ids, entropy.JobID(id)) {
+			ids = append(ids, entropy.JobID(id))
+		}
+	}
+	return ids, err
 }
 
 func endOf(j *entropy.Job) int64 {

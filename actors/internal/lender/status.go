@@ -15,6 +15,8 @@ type Backlog struct {
 	First    *entropy.Job  // the actor that has waited longest, or nil
 	Waited   time.Duration // how long that has waited
 	Busy     *entropy.Job  // the oldest serving runner, or nil
+	Slowest  *entropy.Job  // the actor that has been lent for longest, or nil
+	Running  time.Duration // for how long
 	Starting *entropy.Job  // the oldest runner that has not begun to serve, or nil
 	Refusal  error         // why no runner can be submitted, or nil
 }
@@ -29,6 +31,11 @@ func (l *Lender) backlog(k *kind) Backlog {
 			b.Starting = r.job
 		} else if r.job.Serving() {
 			b.Busy = r.job
+		}
+		for a := range r.loans {
+			if b.Slowest == nil || cmp.Or(cmp.Compare(l.now-a.loan.at, b.Running), cmp.Compare(b.Slowest.Number, a.job.Number)) > 0 {
+				b.Slowest, b.Running = a.job, l.now-a.loan.at
+			}
 		}
 	}
 	return b

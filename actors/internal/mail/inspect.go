@@ -156,7 +156,9 @@ func (x *inspection) addRejectedTurns(ctx context.Context) error {
 				m = x.message(ctx, &e, "")
 			} else if e.Type == jobs.JobTurnsCommitted {
 				for _, r := range e.Turn.Commit.Replies {
-					if r.Number == m.Number {
+					if r.Number == m.Number && r.Failed {
+						m.Reason = "the ask failed, and can be repeated: " + r.Rejected
+					} else if r.Number == m.Number {
 						m.Reason = r.Rejected
 					}
 				}

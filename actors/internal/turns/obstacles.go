@@ -26,6 +26,8 @@ const (
 	longWait = time.Minute
 	// slowStart is how long an actor must have waited for its program's start before a caller is told of it.
 	slowStart = 10 * time.Second
+	// slowTurn is how long a turn must have run to be named as the reason why other actors wait.
+	slowTurn = time.Second
 	// maxWaitingKinds bounds the kinds that one status examines, because each costs a scan of the workers and leases.
 	maxWaitingKinds = 20
 	quotedOutput    = 1024 // bytes of standard error that are searched for the last line
@@ -68,6 +70,13 @@ func (s *Service) describeBacklog(ctx context.Context, b *lender.Backlog) (h job
 		h.Text = fmt.Sprintf("its kind's program is still starting in runner %d, on worker %s", r.Number, r.Lease.WorkerID)
 		h.Fix = fmt.Sprint("entropy logs --stderr ", r.Number)
 		return h, b.Waited < slowStart
+	case b.Running >= slowTurn: // another runner would only hang too
+		h.Text = fmt.Sprintf("its kind's runners are all in slow turns, such as that of job %d, which has run for %s; "+
+			"give the calls in a turn a timeout, or lower the kind's run_timeout", b.Slowest.Number, b.Running.Round(time.Second))
+		if h.Fix = fmt.Sprint("entropy job ", b.Slowest.Number); r.Spec.Handler == "" {
+			h.Text += ", or pass threads to serve"
+		}
+		return h, false
 	}
 	x, err := s.cfg.Explain(ctx, r.ID)
 	if err != nil || len(x.Causes) == 0 {

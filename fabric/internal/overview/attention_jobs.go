@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/joblabel"
+	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 )
 
 // jobTitle returns a display name for a job. It omits the command, which not every caller may see.
@@ -182,7 +183,7 @@ func (s *survey) failures(ctx context.Context) error {
 		if g.Array != "" {
 			key = failurePrefix + string(g.Array)
 		}
-		if s.dismissed.hide(key, g.At) {
+		if runnerid.Is(g.Newest) || s.dismissed.hide(key, g.At) { // a runner is replaced, and the actor that crashes it is held
 			continue
 		}
 		if listed++; listed > maxOfKind {
