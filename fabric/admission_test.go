@@ -251,7 +251,7 @@ var otherFields = map[string]string{
 // reason why.
 var otherRoutes = map[string]string{
 	"Gate.MayPrioritize decides":           "jobs/{id}/prioritize",
-	"BeginActor or BeginChildren admits":   "actors/messages jobs/{id}/turns",
+	"BeginActor or BeginChildren admits":   "actors/messages jobs/{id}/turns jobs/{id}/loans",
 	"Gate.MayExec decides":                 "jobs/{id}/exec",
 	"see TestEditAdmission":                "jobs/{id}/edit",
 	"Submit admits its fixed test job":     "worker/check",

@@ -17,6 +17,9 @@ func TestOneAlarmForEachKindAndTenant(t *testing.T) {
 	add := func(tenant string, name *jobs.ActorName) *entropy.Job {
 		j := &entropy.Job{ID: entropy.JobID(fmt.Sprint(len(x.actors))), State: entropy.Running, Attempts: []entropy.Attempt{{StartedAt: &now}},
 			Spec: entropy.JobSpec{Tenant: tenant, Named: name}}
+		if name != nil {
+			j.State, j.Attempts = entropy.Retrying, nil
+		}
 		if err := json.Unmarshal([]byte(`{"held_since":"2026-01-01T00:00:00Z"}`), &j.Actor); err != nil {
 			t.Fatal(err)
 		}
