@@ -16,7 +16,10 @@ func (b *bank) gatherCrowd() {
 	for i := range b.visitors {
 		b.check(accounts.Named(fmt.Sprint(visitor, i)).Send(b.ctx, b.client, Message{}))
 	}
-	await.Until(b.t, "runners on two workers serve", func() bool {
+	describe := func() string {
+		return "runners on two workers serve\n" + b.Sh("entropy status; entropy workers; entropy ps --name account/; entropy explain 'account/%s'; true", AccountName(2))
+	}
+	await.UntilWithin(b.t, await.Limit, describe, func() bool {
 		b.check(accounts.Named(AccountName(2)).Send(b.ctx, b.client, Message{}))
 		page, err := b.client.Jobs(b.ctx, entropy.JobFilter{Name: "account/", States: []entropy.State{entropy.Running}})
 		b.check(err)
