@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -198,8 +199,11 @@ func TestMaxFailuresStops(t *testing.T) {
 				f.await(t, "the stop", func() bool { return f.check.Job("a.11").Held })
 				f.stopControl()
 				f.startControl()
-				if pass(c.pause); !f.array().Stopped || f.array().Array.Held != 12 || f.job(members[6]).StartedAt != nil {
-					t.Fatalf("the array did not stop: %+v", f.array().Array)
+				pass(c.pause)
+				// Four members have started by the third failure. Any other can get the free slot while they are being held.
+				unstarted := slices.DeleteFunc(slices.Clone(members), func(m *attempt) bool { return f.job(m).StartedAt != nil })
+				if !f.array().Stopped || f.array().Array.Held != 12 || len(unstarted) < 7 {
+					t.Fatalf("the array did not stop: %+v; %d members have not started", f.array().Array, len(unstarted))
 				}
 				f.edit("a", setSpec(entropy.JobSpec{Env: map[string]string{"FIXED": "yes"}}))
 				_, err := f.sys.Release(t.Context(), "a", entropy.Operation{})
