@@ -169,6 +169,8 @@ func (l *Lender) reviewStart(r *runner) string {
 		return "its kind has changed"
 	case r.retired:
 		return "its worker was lost"
+	case r.job.Losses > 0 && r.job.State == entropy.Pending && l.now-r.since >= orderRetry:
+		return "it avoids the worker that lost it, and no other has room" // a new runner may use that worker
 	case r.job.State != entropy.Running:
 		if l.now-r.kind.needed >= idleTime {
 			return "no actor waits for it"
