@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
+	"github.com/entropy-fabric/entropy/internal/format/lossless"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/internal/transport"
 )
@@ -383,8 +384,8 @@ func (h *Handle) send(ctx context.Context, body any, m jobs.Outgoing) (sent jobs
 	if err != nil {
 		return sent, err
 	}
-	if m.Body, err = json.Marshal(body); err != nil {
-		return sent, Errorf(CodeInvalid, "cannot encode the message as JSON: %v", err)
+	if m.Body, err = lossless.Marshal("message", body); err != nil {
+		return sent, err
 	}
 	err = repeat(ctx, repeatFor, false, func() (err error) {
 		sent, err = s.Send(ctx, h.id, m)

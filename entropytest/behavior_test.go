@@ -150,8 +150,8 @@ func failures(t *testing.T, serve serveFunc) {
 		how, message, stderr string
 		attempts             int
 	}{
-		{"large result", "the handler's result has 102402 bytes, at most 65536 are allowed; write an artifact instead", "", 2},
-		{"not JSON", "cannot encode the handler's result as JSON: json: unsupported type: chan int", "", 2},
+		{"large result", "the handler's result has 102402 bytes, at most 65536 are allowed; write an artifact instead", "", 1},
+		{"not JSON", "cannot encode the handler's result as JSON: json: unsupported type: chan int", "", 1},
 		{"panic", "the handler panicked: oops (the stack trace is in its standard error)", "panic: oops", 2},
 		{"goexit", "the handler did not return: it called runtime.Goexit, as t.Fatal does", "", 2},
 		{"permanent", "for good", "", 1},

@@ -2,12 +2,12 @@ package job
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/lossless"
 )
 
 // Actor makes a job an actor, which has its own token and a mailbox and can submit child jobs. Its handler uses these
@@ -79,9 +79,9 @@ func (m Message[T]) Reply(ctx context.Context, body any) error {
 	if err != nil {
 		return err
 	}
-	encoded, err := json.Marshal(body)
+	encoded, err := lossless.Marshal("reply", body)
 	if err != nil {
-		return entropy.Errorf(entropy.CodeInvalid, "cannot encode the reply as JSON: %v", err)
+		return err
 	}
 	return s.Reply(ctx, m.to.JobID, m.Number, jobs.MailReply{Body: encoded})
 }

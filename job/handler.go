@@ -17,6 +17,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/lossless"
 )
 
 // Handler runs one kind of job on a worker. Create it with [Kind.Handle] and run it with fabric.Serve.
@@ -35,8 +36,9 @@ func (k Kind[In, Out]) Handle(do func(ctx context.Context, in In) (Out, error), 
 	f := func(ctx context.Context, run *Run) (any, error) {
 		var in In
 		if len(run.Payload) > 0 {
-			if err := json.Unmarshal(run.Payload, &in); err != nil {
-				return nil, Permanent(fmt.Errorf("the input of %s is not a %T: %w", k.name, in, err))
+			if err := lossless.Unmarshal(run.Payload, &in); err != nil {
+				wrong := fmt.Errorf("the input of %s is not a %T: %w", k.name, in, err)
+				return nil, &Verdict{Err: wrong, Permanent: !lossless.IsUnknownField(err)} // a newer worker may know the field
 			}
 		}
 		return do(ctx, in)

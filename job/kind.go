@@ -13,9 +13,11 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/childkey"
+	"github.com/entropy-fabric/entropy/internal/format/lossless"
 )
 
-// Kind is a named type of job that a Go function runs. Its input and output are encoded as JSON.
+// Kind is a named type of job that a Go function runs. Its input and output are encoded as JSON. A value that would lose
+// data, such as an unexported field that is not tagged `json:"-"`, is refused.
 type Kind[In, Out any] struct {
 	name    string
 	options []Option
@@ -88,9 +90,9 @@ func markItem(r *request) {
 func (k Kind[In, Out]) start(ctx context.Context, lab Lab, ins []In, options []Option) ([]*Call[Out], error) {
 	specs := make([]Spec, len(ins))
 	for i, in := range ins {
-		payload, err := json.Marshal(in)
+		payload, err := lossless.Marshal("input of "+k.name, &in)
 		if err != nil {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "cannot encode the input of %s as JSON: %v", k.name, err)
+			return nil, err
 		}
 		specs[i] = Spec{Handler: k.name, Payload: payload}
 	}
@@ -151,7 +153,8 @@ func outcomeOf[Out any](j *Job) (d Done[Out]) {
 
 // Unique deduplicates identical jobs submitted within one period, such as a double click or the same report requested
 // by every replica of a service. Periods start at whole multiples of the given duration, in UTC. If it is 0, jobs are
-// deduplicated until a day after the original ends. An actor's retry gets the same child, even in a later period.
+// deduplicated until the original fails, or until a day after it succeeds. An actor always gets the same child, even after
+// a failure or in a later period.
 func Unique(every time.Duration) Option {
 	return func(r *request) { r.unique = &period{every} }
 }

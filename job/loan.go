@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/lossless"
 	"github.com/entropy-fabric/entropy/internal/format/turnoutput"
 )
 
@@ -135,7 +136,7 @@ func (l *loan[S, M]) runTurn(t *Turn) (err error) {
 	}
 	var body M
 	if m := t.message; m.Ended == nil && m.Returned == nil {
-		if err := decodeValue(m.Body, &body); err != nil {
+		if err := lossless.Unmarshal(m.Body, &body); err != nil {
 			return fmt.Errorf("it does not have the type %T: %w", body, err)
 		}
 	}
@@ -159,7 +160,7 @@ func (l *loan[S, M]) accept(t *Turn, state *S, reply any) (err error) {
 		l.state = nil
 		return nil
 	}
-	encoded, err := encodeValue(stateValue, state)
+	encoded, err := encodeValue(lossless.State, state)
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/lossless"
 )
 
 // scriptedTurns lends one actor until a turn fails, and records the commits and the log.
@@ -128,11 +129,11 @@ func TestTurnErrorsQuoteNoValues(t *testing.T) {
 		N  int8
 		At time.Time
 	}
-	_, text := encodeValue(stateValue, "4711\xff")
-	_, number := encodeValue(stateValue, []any{int64(4711e15)})
+	_, text := encodeValue(lossless.State, "4711\xff")
+	_, number := encodeValue(lossless.State, []any{int64(4711e15)})
 	all := []error{text, number}
 	for _, body := range []string{`{"N":4711}`, `{"At":"4711"}`, `{"Renamed":4711}`} {
-		all = append(all, decodeValue([]byte(body), &into))
+		all = append(all, lossless.Unmarshal([]byte(body), &into))
 	}
 	for i, err := range all {
 		if err == nil || strings.Contains(err.Error(), "4711") {

@@ -6,8 +6,8 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/lossless"
 )
 
 // Load returns the state that the current actor saved last, or the zero value.
@@ -46,8 +46,8 @@ func save(ctx context.Context, state any, sleep bool) error {
 		return err
 	}
 	saved := jobs.ActorState{Ends: r.ends.Load(), Sleep: sleep}
-	if saved.Value, err = json.Marshal(state); err != nil {
-		return entropy.Errorf(entropy.CodeInvalid, "cannot encode the state as JSON: %v", err)
+	if saved.Value, err = lossless.Marshal(lossless.State, state); err != nil {
+		return err
 	}
 	if through := r.received.Load(); through != nil {
 		saved.Through = *through

@@ -5,7 +5,6 @@ package handler
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/format/lossless"
 )
 
 // Attempt is one run of a handler. Term may be called from any goroutine.
@@ -68,17 +68,17 @@ func (a *Attempt) Call(c *jobs.Completion, do func(context.Context) (any, error)
 	c.Outcome, c.Result = jobs.OutcomeSucceeded, result
 }
 
-// encode returns a handler's result as JSON.
+// encode returns a handler's result as JSON. If it cannot, another attempt would only repeat the handler's side effects.
 func encode(result any, err error) ([]byte, error) {
 	if err != nil || result == nil {
 		return nil, err
 	}
-	b, err := json.Marshal(result)
+	b, err := lossless.Marshal("handler's result", result)
 	if err != nil {
-		return nil, fmt.Errorf("cannot encode the handler's result as JSON: %w", err)
+		return nil, Permanent(err)
 	}
 	if len(b) > jobs.MaxResult {
-		return nil, fmt.Errorf("the handler's result has %d bytes, at most %d are allowed; write an artifact instead", len(b), jobs.MaxResult)
+		return nil, Permanent(fmt.Errorf("the handler's result has %d bytes, at most %d are allowed; write an artifact instead", len(b), jobs.MaxResult))
 	}
 	return b, nil
 }

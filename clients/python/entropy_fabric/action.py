@@ -9,6 +9,7 @@ from .errors import ActionFailed, Unavailable
 from .ids import new_id
 from .job import ENDS, FRESH, Explanation, explanation
 from .logs import WAIT
+from .lossless import MAX_ARGUMENTS, snapshot
 from .transport import FIRST_CONTACT, PAUSES, route
 from .values import Duration, Moment, moment, seconds
 
@@ -101,7 +102,7 @@ class Action:
 
 def envelope(command: str, args: Optional[Mapping[str, Any]], asked: Mapping[str, Any]) -> Dict[str, Any]:
     """Returns the event that requests an action."""
-    attrs: Dict[str, Any] = {"command": command, "args": dict(args or {})}
+    attrs: Dict[str, Any] = {"command": command, "args": snapshot("args", dict(args or {}), MAX_ARGUMENTS)}
     for key in ("ttl", "timeout", "heartbeat"):
         if asked.get(key) is not None:
             attrs[key + "_sec"] = max(1, round(seconds(asked[key])))

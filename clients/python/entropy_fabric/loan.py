@@ -12,9 +12,10 @@ from types import FrameType
 from typing import Any
 
 from . import turn_output
-from .errors import InvalidRequest, Rejected
+from .errors import Rejected
+from .lossless import STATE, dump
 from .transport import Transport
-from .turn import MAX_EFFECTS, Turn, dump
+from .turn import MAX_EFFECTS, Turn
 from .turn_check import mistake_in, resembles_new_state
 
 # The turns of a loan are committed early once they reach one of these limits.
@@ -36,7 +37,7 @@ class Behavior:
     def __init__(self, transport: Transport, function: Callable[[Turn, Any, Any], Any], initial: object) -> None:
         if not isinstance(initial, (dict, list)):
             raise TypeError(f"the state must be a dict or a list, which a turn changes in place, not {type(initial).__name__}")
-        self.transport, self.function, self.initial = transport, function, _dump_state(initial)
+        self.transport, self.function, self.initial = transport, function, dump(STATE, initial)
         self.keys = set(initial) if isinstance(initial, dict) else set()  # those that a state gains
         self.mistake = mistake_in(function)  # raised in a turn, so that callers see it
         self.warned = False
@@ -62,7 +63,7 @@ class Loan:
         turn_output.switch(self._label)
         try:
             if "state" in self._lent:
-                self._before = dump("state", self._lent["state"])
+                self._before = dump(STATE, self._lent["state"])
                 self._done = [], self._before
             for message in self._lent["messages"]:
                 result, state, n = self._run_turn(message)
@@ -113,9 +114,9 @@ class Loan:
             raise RuntimeError("a turn cannot exit or snooze: use turn.finish or turn.timer") from e
         finally:
             turn._close()
+        after = None if "finish" in turn._result else dump(STATE, state)
         encoded = dump("reply", reply)
         result = {**turn._result, "reply": json.loads(encoded)}
-        after = None if "finish" in result else _dump_state(state)
         if not behavior.warned and after == before and resembles_new_state(result["reply"], state):
             behavior.warned = True
             sys.stderr.write(f"warning: message {message['number']} left the state unchanged, but its reply looks like a new state. "
@@ -134,24 +135,3 @@ class Loan:
 
 def _shorten(text: str) -> str:
     return text[:MAX_ERROR].encode(errors="replace").decode()
-
-
-def _dump_state(state: object) -> bytes:
-    """Encodes a state, unless JSON would change it."""
-    data = dump("state", state)
-    _check_unchanged(state, "state")
-    return data
-
-
-def _check_unchanged(value: object, path: str) -> None:
-    """Its errors quote no keys or values, because everyone who may see the job can read them."""
-    if isinstance(value, dict):
-        for key, item in value.items():
-            if not isinstance(key, str):
-                raise InvalidRequest(f"{path} has a key of type {type(key).__name__}, which JSON would change: use str(key)", "", "invalid")
-            _check_unchanged(item, f"{path}[...]")
-    elif isinstance(value, list):
-        for i, item in enumerate(value):
-            _check_unchanged(item, f"{path}[{i}]")
-    elif value is not None and not isinstance(value, (str, int, float)):
-        raise InvalidRequest(f"{path} is a {type(value).__name__}, which JSON would change: use a list or a string", "", "invalid")

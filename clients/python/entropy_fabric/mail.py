@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from .errors import InvalidRequest, NotFound, Unavailable
 from .ids import new_id
 from .logs import WAIT
+from .lossless import snapshot
 from .transport import REQUEST_TIMEOUT, encode, route
 
 if TYPE_CHECKING:
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 def send(client: Client, job: str, body: Any, key: str | None, delay: float | None = None) -> int:
     """Stores a message, and returns its number."""
     later = {} if delay is None else {"delay": f"{max(delay, 0.001):.3f}s"}
-    return int(client.call("POST", route("/v1/jobs/{}/messages", job), {"body": body, "key": key or new_id(), **later})["number"])
+    return int(client.call("POST", route("/v1/jobs/{}/messages", job), {"body": snapshot("message", body), "key": key or new_id(), **later})["number"])
 
 
 def ask(client: Client, job: str, body: Any, key: str | None, timeout: float) -> Any:

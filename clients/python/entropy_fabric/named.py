@@ -15,9 +15,10 @@ from .errors import InvalidRequest, NotFound, OutcomeUnknown, Rejected, Unavaila
 from .ids import new_id
 from .job import Job
 from .logs import WAIT
+from .lossless import snapshot
 from .spec import Word, _words, submission
 from .transport import Transport, route
-from .turn import address, snapshot
+from .turn import address
 from .turn_loop import FRESH, TurnLoop
 from .values import Duration, seconds
 

@@ -13,6 +13,7 @@ from .attempt import STABLE
 from .content import Blob
 from .errors import InvalidRequest
 from .inputs import Shipment
+from .lossless import MAX_ARGUMENTS, snapshot
 from .values import Amount, Duration, Moment, amount, memory, moment, seconds, word
 
 if TYPE_CHECKING:
@@ -77,7 +78,7 @@ class JobKeywords(TypedDict, total=False):
     payload: Any
 
 
-_plain = "name artifacts_on queue tenant priority preemptible actor persistent restart_stuck notify notify_on concurrency_key gpu image handler payload".split()
+_plain = "name artifacts_on queue tenant priority preemptible actor persistent restart_stuck notify notify_on concurrency_key gpu image handler".split()
 _durations = "run_timeout queue_timeout ack_timeout grace".split()
 _moments = "not_before not_after".split()
 _shorthands = {"cpus": "cpu", "gpus": "gpu", "mem": "mem"}
@@ -97,6 +98,8 @@ def submission(command: Optional[Iterable[Word]], job: Mapping[str, Any], placeh
     for key in ("env", "secrets", "labels", "require"):
         if job.get(key):
             spec[key] = {word(k): word(v) for k, v in job[key].items()}
+    if "payload" in job:
+        spec["payload"] = snapshot("payload", job["payload"], MAX_ARGUMENTS)
     if "cwd" in job:
         spec["cwd"] = os.fspath(job["cwd"])
     if "artifacts" in job:

@@ -97,7 +97,7 @@ class Transport:
             with self.open(method, path, data, query, headers, limit) as answer:
                 text = answer.read()
             try:
-                return json.loads(text) if text else None
+                return _decode(text) if text else None
             except ValueError:
                 raise OutcomeUnknown("cannot parse the response from %s to %s %s" % (self.server, method, path),
                                      "check that the client and the control plane run compatible releases", "unknown") from None
@@ -350,3 +350,13 @@ def encode(body: Any) -> bytes:
         return json.dumps(body, ensure_ascii=False, allow_nan=False, default=plain).encode("utf-8")
     except (TypeError, ValueError) as e:  # UnicodeEncodeError is one
         raise InvalidRequest("cannot encode the request as JSON: %s" % e, "use text in UTF-8, finite numbers, lists and dicts", "invalid") from None
+
+
+def _decode(text: bytes) -> Any:
+    """Reads a response. One long integer in a user's value must not make it unreadable."""
+    try:
+        return json.loads(text)
+    except ValueError:  # int refuses more than 4,300 digits
+        from decimal import Decimal
+
+        return json.loads(text, parse_int=lambda digits: int(Decimal(digits)))

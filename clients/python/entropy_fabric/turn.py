@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .errors import InvalidRequest
 from .ids import new_id
-from .values import Duration, plain, seconds
+from .lossless import encode, snapshot
+from .values import Duration, seconds
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -17,12 +18,9 @@ if TYPE_CHECKING:
     from .spec import JobKeywords, Word
     from .transport import Transport
 
-MAX_VALUE = 64 << 10  # bytes of JSON in a state, message or reply
 MAX_NAME = 256  # bytes in the name of an actor or a timer
 MAX_EFFECTS = 1000
 MAX_EFFECT_BYTES = 1 << 20
-_JSON_HINT = ("use dicts, lists, strings and numbers; convert a dataclass with dataclasses.asdict(x), "
-              'and a pydantic model with x.model_dump(mode="json")')
 
 
 class Ended(NamedTuple):
@@ -87,7 +85,7 @@ class Turn:
         from .named import child_spec  # slow to import, and most actors start no jobs
 
         child = new_id()
-        self._record({"start": child, "spec": snapshot("job", child_spec(self._transport, command, job), MAX_EFFECT_BYTES)})
+        self._record({"start": child, "spec": json.loads(encode("job", child_spec(self._transport, command, job), MAX_EFFECT_BYTES))})
         return child
 
     def cancel(self, child: str) -> None:
@@ -102,7 +100,7 @@ class Turn:
 
     def _record(self, effect: dict[str, Any]) -> None:
         self._check_running()
-        size = self._bytes + len(dump("effect", effect, MAX_EFFECT_BYTES))
+        size = self._bytes + len(encode("effect", effect, MAX_EFFECT_BYTES))
         if size > MAX_EFFECT_BYTES or len(self._result["effects"]) == MAX_EFFECTS:
             limit = f"{MAX_EFFECTS} sends, timers and children, with {MAX_EFFECT_BYTES} bytes in all"
             raise InvalidRequest(f"a turn may have at most {limit}", "", "too_large")
@@ -138,19 +136,3 @@ def _check_name(of: str, name: object) -> str:
     if not isinstance(name, str) or not 0 < len(name.encode()) <= MAX_NAME:
         raise InvalidRequest(f"the name of {of} must be a string of 1 to {MAX_NAME} bytes, not {name!r:.40}", "", "invalid")
     return name
-
-
-def dump(what: str, value: Any, limit: int = MAX_VALUE) -> bytes:
-    """Encodes a value as JSON of a limited size."""
-    try:
-        data = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=plain).encode()
-    except (TypeError, ValueError) as e:
-        raise InvalidRequest(f"cannot encode the {what} as JSON: {e}", _JSON_HINT, "invalid") from None
-    if len(data) > limit:
-        raise InvalidRequest(f"the {what} has {len(data)} bytes, at most {limit} are allowed", "", "too_large")
-    return data
-
-
-def snapshot(what: str, value: Any, limit: int = MAX_VALUE) -> Any:
-    """Returns a value as its recipient will see it, unaffected by later changes."""
-    return json.loads(dump(what, value, limit))

@@ -149,6 +149,12 @@ print(*(child.result().strip() for child in children))
         self.assertEqual(parent.result(PATIENCE), "same same a b\n")
         self.assertEqual([child.parent.id for child in parent.children()], [parent.id] * 4)
 
+    def test_a_long_integer_does_not_block_the_mailbox(self):
+        job = start("print(next(entropy_fabric.current().receive()).body == 10 ** 5000)", actor=True)
+        body = b'{"body": 1%s}' % (b"0" * 5000)
+        client.transport.open("POST", f"/v1/jobs/{job.id}/messages", body, None, {"Content-Type": "application/json"}, PATIENCE).close()
+        self.assertEqual(job.result(PATIENCE), "True\n")
+
     def test_nested_loops_share_the_messages(self):
         job = start("""
 me = entropy_fabric.current()

@@ -10,6 +10,7 @@ import sys
 import tempfile
 import time
 import unittest
+from datetime import datetime
 from unittest import mock
 
 from fabric import LIBRARY, PATIENCE, Fabric
@@ -53,6 +54,9 @@ class Turns(unittest.TestCase):
             "ZeroDivisionError": lambda t, s: (t.send("kind", "b", 1), 1 / 0),
             "state[...][0] has a key of type int": lambda t, s: s.update(x=[{1: 2}]),
             "is a tuple": lambda t, s: s.update(x=(1, 2)),
+            "message[...] is a datetime": lambda t, s: t.send("kind", "b", {"at": datetime.now()}),
+            "message has a key of type int": lambda t, s: t.timer("later", 1, {1: 2}),
+            "result[0] is a PosixPath": lambda t, s: t.finish((pathlib.Path("a"),)),
             "cannot encode": lambda t, s: s.update(x=float("nan")),
             "at most 65536": lambda t, s: s.update(x="é" * 40_000),
             "name of an actor": lambda t, s: t.send("kind", 7, 1),
@@ -64,6 +68,9 @@ class Turns(unittest.TestCase):
                 commit = counted(second)
                 self.assertRegex(commit.pop("error"), "^message 2: .*" + re.escape(want))
                 self.assertEqual(commit, {"turns": [{"number": 1, "effects": [], "reply": {"n": 11}}], "state": {"n": 11}})
+
+    def test_a_tuple_in_a_reply_becomes_a_list(self):
+        self.assertEqual(run(lambda t, s, m: (1, "a"), {})[0]["turns"][0]["reply"], [1, "a"])
 
     def test_a_rejected_turn_leaves_nothing(self):
         commit = counted(reject)
