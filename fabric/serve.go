@@ -1,6 +1,7 @@
 package fabric
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -17,7 +18,11 @@ import (
 	"github.com/entropy-fabric/entropy/job"
 )
 
-// Serve runs a worker for the given handlers until ctx ends. The worker runs no commands and no container images.
+// serveSlots is high because most handlers wait for I/O. One that computes requests CPUs, which limits it.
+const serveSlots = 100
+
+// Serve runs a worker for the given handlers until ctx ends, and then gives the running ones [WorkerConfig.StopTimeout]
+// to finish. The worker runs no commands and no container images.
 //
 // Empty fields of cfg have defaults. The worker is named after the host and the program, stores its state in the
 // user's default data directory, and joins the control plane that [job.Connect] finds. It reads the join token from
@@ -65,6 +70,7 @@ func Handlers(handlers ...job.Handler) (map[string]worker.Handler, error) {
 // withServeDefaults returns c with the defaults of [Serve] filled in. listens reports whether a server is at an address.
 func (c WorkerConfig) withServeDefaults(listens func(address string) bool) (WorkerConfig, error) {
 	program := filepath.Base(os.Args[0])
+	c.Slots = cmp.Or(c.Slots, serveSlots)
 	if c.Name == "" {
 		host, err := os.Hostname()
 		if err != nil {

@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker"
@@ -51,7 +52,7 @@ type WorkerConfig struct {
 	Control *Control
 
 	Name   entropy.WorkerID // "" means [DefaultWorkerName]
-	Slots  int              // 0 means the number of CPUs
+	Slots  int              // 0 means the number of CPUs, or 100 for [Serve]
 	Labels map[string]string
 	// ActorSlots is the number of further slots that only the runners of named actors use, so that those answer while long
 	// jobs hold all of Slots. 0 means 32, and a negative number means none.
@@ -62,6 +63,9 @@ type WorkerConfig struct {
 	// NoCommands restricts the worker to its Handlers. Otherwise it also runs any submitted command, with the
 	// privileges of this program.
 	NoCommands bool
+	// StopTimeout is how long running handlers may continue when the worker stops, before their contexts are canceled.
+	// 0 means 10 s, and a negative value means no time.
+	StopTimeout time.Duration
 	// ContainerRuntime runs jobs with an image: "podman", "docker" or "nerdctl", or
 	// "auto" for the first that works; "" or "none" means no such jobs.
 	// ContainerArgs are added to its command for every container.
@@ -107,6 +111,8 @@ type WorkerConfig struct {
 	Version string
 	Logger  *slog.Logger // nil discards
 }
+
+const defaultStopTimeout = 10 * time.Second
 
 // PairingCode is the code that a worker without a token displays, for an operator to approve it.
 type PairingCode = enroll.PairingCode
@@ -154,7 +160,7 @@ func OpenWorker(ctx context.Context, cfg WorkerConfig) (*Worker, error) {
 	_, elsewhere := os.Stat(filepath.Join(cfg.DataDir, "..", identity.SealKeyFile)) // by default, DataDir is inside the control plane's
 	w.node, err = worker.New(worker.Config{DataDir: filepath.Join(cfg.DataDir, workerState), BesideControl: cfg.Control != nil || elsewhere == nil,
 		Home: cfg.DataDir, Name: cfg.Name, Slots: cfg.Slots, ActorSlots: max(cmp.Or(cfg.ActorSlots, actorslots.Default), 0),
-		Labels: cfg.Labels, Resources: cfg.Resources,
+		Labels: cfg.Labels, Resources: cfg.Resources, StopTimeout: max(cmp.Or(cfg.StopTimeout, defaultStopTimeout), 0),
 		Service: service, Secrets: service, Handlers: w.clients.wrap(), Exec: !cfg.NoCommands, SupervisorCommand: cfg.SupervisorCommand,
 		ContainerRuntime: cfg.ContainerRuntime, ContainerArgs: cfg.ContainerArgs, ShowGPUs: cfg.ShowGPUs, HealthCheck: cfg.HealthCheck,
 		CacheSize: cfg.CacheSize, Allow: cfg.Allow, RunAs: cfg.RunAs, UIDRange: cfg.UIDRange, HomeSize: cfg.HomeSize, Limits: cfg.Limits, Power: cfg.Power,
@@ -239,7 +245,8 @@ func (w *Worker) dial(ctx context.Context, cfg WorkerConfig, key string) (contro
 	return m, nil
 }
 
-// Run runs the worker until ctx ends. Jobs that are still running then continue under the supervisor.
+// Run runs the worker until ctx ends. Commands that are still running then continue under the supervisor, and handlers
+// get [WorkerConfig.StopTimeout] to finish.
 func (w *Worker) Run(ctx context.Context) error {
 	searching, stop := context.WithCancel(ctx)
 	var search sync.WaitGroup

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -67,6 +68,9 @@ type outcome struct {
 func (r *runner[S, M]) serve(parent context.Context) error {
 	ctx, stop := context.WithCancelCause(parent)
 	defer stop(nil)
+	defer handler.OnWorkerStop(ctx, func() {
+		_, _ = r.lab.ExchangeLoans(ctx, r.run.JobID, jobs.LoanRequest{Leaves: true}) // if this fails, the worker cancels ctx later
+	})()
 	for request := (jobs.LoanRequest{Number: 1}); ; request.Number++ {
 		request.Want = r.awaitRoom(ctx)
 		reply, err := r.lab.ExchangeLoans(ctx, r.run.JobID, request)

@@ -110,8 +110,10 @@ type Config struct {
 	MinFree int64
 	// HealthCheck is a shell command that runs every 30 s. While it fails, the worker takes no jobs. "" means none.
 	HealthCheck string
-	// Grace is how long handlers may take to return when the node stops. It is also the time between TERM and KILL for
-	// jobs that set no grace period. 0 means 5 s.
+	// StopTimeout is how long running handlers may continue when the node stops, before their contexts are canceled.
+	StopTimeout time.Duration
+	// Grace is how long handlers may then take to return. It is also the time between TERM and KILL for jobs that set
+	// no grace period. 0 means 5 s.
 	Grace time.Duration
 	// Logger receives the node's log; nil discards it.
 	Logger *slog.Logger

@@ -70,7 +70,7 @@ func (r *handlerRun) main() {
 		return
 	}
 	do := r.run.h.conf.Handlers[r.name]
-	r.Call(c, func(ctx context.Context) (any, error) { return do(ctx, &r.run) }, r.run.Stderr)
+	r.Call(c, func(ctx context.Context) (any, error) { return do(handler.WithWorker(ctx, r.run.h.staying), &r.run) }, r.run.Stderr)
 }
 
 // finish completes the run's exit record and queues it for the spool.

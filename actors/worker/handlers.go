@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -44,6 +46,9 @@ type handlers struct {
 	ended *queue[*handlerRun]
 	life  context.Context // ends when the executor is closed
 	end   context.CancelFunc
+
+	staying      context.Context // ends when the node begins to stop
+	announceStop context.CancelFunc
 }
 
 // openHandlers opens the handlers' spool, and reports the runs that an earlier process left unfinished.
@@ -55,6 +60,7 @@ func openHandlers(conf Config) (*handlers, error) {
 	h := &handlers{conf: conf, runs: map[entropy.AssignmentID]*handlerRun{}, made: map[entropy.AssignmentID]bool{},
 		idle: make(chan struct{}), ended: newQueue[*handlerRun]()}
 	h.life, h.end = context.WithCancel(context.Background())
+	h.staying, h.announceStop = context.WithCancel(h.life)
 	h.grants = grantqueue.New(boottime.Now, func(items []supervisor.StartItem, by time.Duration) error { _, err := h.startBy(items, by); return err })
 	var err error
 	if h.root, err = workspace.OpenRoot(state); err != nil {
@@ -296,8 +302,8 @@ func (h *handlers) decide(_ context.Context, ds []spool.Decision) error {
 	return nil
 }
 
-// shut stops all handlers for a worker shutdown, and refuses new ones. It blocks until all have returned or ctx ends.
-func (h *handlers) shut(ctx context.Context) {
+// shut refuses new handlers, and stops those that are still running at the cutoff. It blocks until all have returned or ctx ends.
+func (h *handlers) shut(ctx context.Context, cutoff time.Time) {
 	h.mu.Lock()
 	if !h.closing {
 		h.closing = true
@@ -305,11 +311,12 @@ func (h *handlers) shut(ctx context.Context) {
 			close(h.idle)
 		}
 	}
-	ids := make([]entropy.AssignmentID, 0, len(h.runs))
-	for id := range h.runs {
-		ids = append(ids, id)
-	}
+	ids := slices.Collect(maps.Keys(h.runs))
 	h.mu.Unlock()
+	select {
+	case <-h.idle:
+	case <-time.After(time.Until(cutoff)):
+	}
 	for _, id := range ids {
 		h.watch.Stop(id, entropy.ReasonContract)
 	}

@@ -15,6 +15,7 @@ type LoanRequest struct {
 	// are lent to other runners.
 	Queues  bool         `json:"queues,omitempty"`
 	Single  bool         `json:"single,omitempty"` // the runner serves only the first actor that it gets
+	Leaves  bool         `json:"leaves,omitempty"` // its worker is stopping, so it must get no more loans
 	Commits []LoanCommit `json:"commits,omitempty"`
 }
 

@@ -35,6 +35,9 @@ func (l *Lender) Begin(id entropy.JobID, request *jobs.LoanRequest) *Call {
 	if r == nil {
 		return nil
 	}
+	if request.Leaves {
+		l.retire(r)
+	}
 	c, k := &Call{l: l, r: r, request: request}, r.kind
 	if r.seen, r.owesCall = l.now, false; request.Want > 0 {
 		k.tick(l.now)
