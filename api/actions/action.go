@@ -46,6 +46,7 @@ const (
 	MaxActionSize   = 256 << 10 // bytes of a request's envelope, and of a result
 	MaxCommandName  = 64        // bytes
 	DefaultTTL      = 10 * time.Minute
+	approvalTTL     = 24 * time.Hour // how long an action without a TTL waits for its approval
 	MaxTTL          = 30 * 24 * time.Hour
 	DefaultActions  = 1 // default number of attempts
 	MaxActionTries  = 100
@@ -58,7 +59,7 @@ const (
 type ActionSpec struct {
 	Command   string          `json:"command"`                 // selects the executors; see [ValidateCommand]
 	Args      json.RawMessage `json:"args,omitempty"`          // JSON object passed to the executor
-	TTL       int64           `json:"ttl_sec,omitempty"`       // seconds within which the action must start; 0 means 600
+	TTL       int64           `json:"ttl_sec,omitempty"`       // seconds within which the action must start; 0 means 600, after up to a day for an approval
 	Timeout   int64           `json:"timeout_sec,omitempty"`   // seconds from start to end of an attempt; 0 means the TTL
 	Heartbeat int64           `json:"heartbeat_sec,omitempty"` // maximum seconds between the executor's reports; 0 disables heartbeats
 	Retry     ActionRetry     `json:"retry,omitzero"`

@@ -37,11 +37,20 @@ func (q *Asked) Create(old *Action, rule CommandPolicy, principal string, now ti
 func (q *Asked) created(ask bool, principal string, compensates ActionID, now time.Time) ([]core.Event, error) {
 	at := actionAttrs{State: ActionRequested, Request: q.Envelope, Digest: q.Digest, StoredAt: &q.StoredAt, Compensates: compensates, Principal: principal}
 	if ask {
-		at.State = ActionAwaiting
+		at.State, at.Deadline = ActionAwaiting, q.Spec.extension(q.StoredAt, approvalTTL)
 	}
 	a := &Action{ID: q.ID, Spec: q.Spec, Target: q.Event.EntityID, CorrelationID: q.Event.CorrelationID, CausationID: q.Event.CausationID,
 		IdempotencyKey: q.Event.IdempotencyKey, Tags: q.Event.Tags}
 	return a.newEvent(ActionRequestedType, at, now)
+}
+
+// extension returns the deadline that lies d after a time, or nil if the requester has chosen a TTL. The events record it,
+// so that a change of the defaults does not change stored actions.
+func (s *ActionSpec) extension(from time.Time, d time.Duration) *time.Time {
+	if s.TTL != 0 {
+		return nil
+	}
+	return new(plain.Stored(from).Add(d))
 }
 
 // newEvent builds a single event. Every event of an action carries the request's correlation fields.
@@ -102,6 +111,7 @@ func (a *Action) Set(verb ActionVerb, principal string, op core.Operation, now t
 	case !now.Before(a.Deadline):
 		return nil, core.Errorf(core.CodeConflict, "action %s has expired", a.ID).WithHint("request it again")
 	}
+	at.Deadline = a.Spec.extension(now, DefaultTTL)
 	return a.newEvent(ActionApprovedType, at, now)
 }
 
@@ -227,7 +237,7 @@ func (a *Action) expire(l *ActionAttempt, now time.Time) ([]core.Event, error) {
 	at := actionAttrs{Reason: FailedExpired, Message: "nobody took it within " + a.Spec.TTLOrDefault().String()}
 	switch {
 	case a.State == ActionAwaiting:
-		at.Message = "nobody approved it within " + a.Spec.TTLOrDefault().String()
+		at.Message = "nobody approved it within " + a.Deadline.Sub(a.StoredAt).Round(time.Second).String()
 	case len(a.Attempts) > 1 || len(a.Attempts) == 1 && l == nil: // an earlier attempt failed
 		at.Reason, at.Message = FailedExhausted, "its TTL ended before another attempt; the last: "+a.Message
 		at.Message = plain.Cut(at.Message)

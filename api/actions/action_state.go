@@ -123,6 +123,7 @@ type actionAttrs struct {
 	Digest      string          `json:"digest,omitempty"`
 	StoredAt    *time.Time      `json:"stored_at,omitempty"`
 	Compensates ActionID        `json:"compensates,omitempty"`
+	Deadline    *time.Time      `json:"deadline,omitempty"` // replaces the end of the TTL, unless that is later
 
 	AttemptID  AttemptID       `json:"attempt_id,omitempty"`
 	Attempt    int             `json:"attempt,omitempty"`
@@ -214,7 +215,9 @@ func (a *Action) applyEvent(e *core.Event, at *actionAttrs) error {
 	case ActionRequestedType:
 		return a.applyRequest(e, at)
 	case ActionApprovedType:
-		a.Approver = at.Principal
+		if a.Approver = at.Principal; at.Deadline != nil {
+			a.Deadline = a.deadline(at.Deadline)
+		}
 		return nil
 	case ActionIssuedType:
 		if a.Live() != nil || at.AttemptID == "" || at.Attempt != len(a.Attempts)+1 {
@@ -244,11 +247,21 @@ func (a *Action) applyRequest(e *core.Event, at *actionAttrs) error {
 	*a = Action{ID: at.ActionID, Spec: q.Spec, Request: q.Envelope, Digest: at.Digest, Target: q.Event.EntityID, Tenant: q.Event.Tags["tenant"],
 		Tags: q.Event.Tags, Priority: q.Priority, CorrelationID: q.Event.CorrelationID, CausationID: q.Event.CausationID,
 		IdempotencyKey: q.Event.IdempotencyKey, Principal: at.Principal, Compensates: at.Compensates,
-		CreatedAt: e.TS, StoredAt: q.StoredAt, Deadline: q.StoredAt.Add(q.Spec.TTLOrDefault())}
-	if at := q.Spec.NotBefore; at != nil && at.After(q.StoredAt) {
-		a.RetryAt, a.Deadline = new(plain.Stored(*at)), plain.Stored(*at).Add(q.Spec.TTLOrDefault())
+		CreatedAt: e.TS, StoredAt: q.StoredAt}
+	if start := q.Spec.NotBefore; start != nil && start.After(q.StoredAt) {
+		a.RetryAt = new(plain.Stored(*start))
 	}
+	a.Deadline = a.deadline(at.Deadline)
 	return nil
+}
+
+// deadline returns the end of the TTL of an action that has no attempt yet, or an extension if that is later.
+func (a *Action) deadline(extension *time.Time) time.Time {
+	end := cmp.Or(a.RetryAt, &a.StoredAt).Add(a.Spec.TTLOrDefault())
+	if extension != nil && extension.After(end) {
+		return *extension
+	}
+	return end
 }
 
 func (a *Action) applyStart(e *core.Event, at *actionAttrs) error {

@@ -408,6 +408,32 @@ func TestActionApproval(t *testing.T) {
 	}
 }
 
+func TestApprovalMayTakeADay(t *testing.T) {
+	approve := func(l *life) {
+		l.do(l.a.Wake(time.Time{}, l.now))
+		l.do(l.a.Set(actions.ActionApprove, "admin:other", core.Operation{}, l.now))
+	}
+	l := newLife(t, `{"command":"c","approval":true}`)
+	l.after(23 * time.Hour)
+	if approve(l); !l.a.Ready(l.now) || !l.a.Deadline.Equal(l.now.Add(actions.DefaultTTL)) {
+		t.Errorf("the TTL must count from the approval: %+v", l.a)
+	}
+
+	start := actionEpoch.Add(48 * time.Hour)
+	l = newLife(t, `{"command":"c","approval":true,"not_before":"`+start.Format(time.RFC3339)+`"}`)
+	l.after(30 * time.Hour)
+	if approve(l); !l.a.Deadline.Equal(start.Add(actions.DefaultTTL)) {
+		t.Errorf("a delayed action expires at %v", l.a.Deadline)
+	}
+
+	l = newLife(t, `{"command":"c","approval":true}`)
+	l.after(24 * time.Hour)
+	l.do(l.a.Wake(time.Time{}, l.now))
+	if l.wants(actions.ActionFailed); l.a.Message != "nobody approved it within 24h0m0s" {
+		t.Errorf("it failed with %q", l.a.Message)
+	}
+}
+
 // proves A-4: a failed action requests its compensating action once, and that action refers to the failed one.
 func TestActionCompensation(t *testing.T) {
 	l := newLife(t, `{"command":"c","on_failure":{"command":"undo","args":{"x":1}}}`).issue("t1")

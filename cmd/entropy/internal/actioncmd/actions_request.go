@@ -78,7 +78,7 @@ func (f *requestFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.corr, "correlation-id", "", "`ID` that groups the action with related events")
 	s.StringVar(&f.args, "args", "", "the command's arguments as a `JSON` object")
 	s.StringArrayVar(&f.arg, "arg", nil, "one argument as `KEY=VALUE`; a string unless the command declares another type (repeatable)")
-	cli.DurationVar(s, &f.ttl, "ttl", 0, "how long the action may wait for an executor (default 10m)")
+	cli.DurationVar(s, &f.ttl, "ttl", 0, "how long the action may wait for an executor (default 10m, after up to 24h for an approval)")
 	cli.DurationVar(s, &f.timeout, "timeout", 0, "time limit for each attempt (default: the TTL)")
 	cli.DurationVar(s, &f.heartbeat, "heartbeat", 0, "longest time allowed between the executor's heartbeats (default: no limit)")
 	s.IntVar(&f.tries, "max-attempts", 0, "try at most `N` times (default 1)")
