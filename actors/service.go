@@ -59,6 +59,13 @@ func (s *System) submit(ctx context.Context, r *admission.Request, subs []entrop
 	if r.Actor() != nil {
 		return s.submitChildren(ctx, r, admitted, create)
 	}
+	for i := range admitted {
+		if sub := &admitted[i].Submission; childkey.UniqueUntilFailure(sub.IdempotencyKey) {
+			if err := s.passFailures(ctx, sub, r.Scope()); err != nil {
+				return nil, err
+			}
+		}
+	}
 	return create(ctx, r, admitted)
 }
 

@@ -76,10 +76,10 @@ type Job = entropy.Job
 
 // Retry controls how a job is retried. The zero value means the defaults: 3 failures, 5 losses, and a backoff
 // that doubles from 1 s to 5 min. A job that runs in a user's directory (Here, Batch or Cwd) ends at its first failure instead,
-// unless it has checkpoints or is an actor.
+// unless it has checkpoints or is an actor. A Go handler that is not an actor may fail 10 times.
 //
 //	type Retry struct {
-//		MaxAttempts  int              // the job fails after this many failed attempts; 0 means 3, or 1 in a user's directory
+//		MaxAttempts  int              // the job fails after this many failed attempts; 0 means the default
 //		MaxLosses    int              // the same for lost attempts, once a second worker (if any) was tried; 0 means 5
 //		NoRetry      bool             // once started, never run again for any reason
 //		LostTimeout  entropy.Duration // with NoRetry: how long a lost job waits for its worker to report; 0 means 24 h

@@ -57,7 +57,7 @@ func ExampleEach() {
 	// [1 4 16]
 }
 
-// Identical submissions are deduplicated into one job. With a period of 0, that lasts until a day after the job ends.
+// Identical submissions are deduplicated into one job. With a period of 0, that lasts until it fails, or a day after it succeeds.
 func ExampleUnique() {
 	ctx := context.Background()
 	lab := entropytest.Serve(new(testing.T), Square.Handle(square))

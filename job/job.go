@@ -39,7 +39,7 @@ import (
 type (
 	// Lab is an Entropy cluster: either a client or an in-memory implementation. See [entropy.Service] for its methods.
 	Lab = entropy.Service
-	// Resources holds a job's resource requests, as in Resources{"cpu": CPUs(2), "mem": Bytes(8 << 30)}.
+	// Resources holds a job's resource requests, as in Resources{"cpu": CPUs(2), "gpu": GPUs(1), "mem": Bytes(8 << 30)}.
 	Resources = entropy.Resources
 	// Duration is the duration type of a Spec, as in Duration(2 * time.Hour).
 	Duration = entropy.Duration
@@ -49,8 +49,11 @@ type (
 	Handle = entropy.Handle
 )
 
-// CPUs returns the amount for n CPUs, GPUs or other countable resources.
+// CPUs returns the amount for n CPUs, or for n of a custom resource.
 func CPUs(n float64) entropy.Amount { return entropy.CPUs(n) }
+
+// GPUs returns the amount for n GPUs, which is a whole number or a fraction of one.
+func GPUs(n float64) entropy.Amount { return entropy.CPUs(n) }
 
 // Bytes returns the amount of n bytes.
 func Bytes(n int64) entropy.Amount { return entropy.Bytes(n) }

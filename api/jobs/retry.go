@@ -12,9 +12,9 @@ import (
 
 // RetryPolicy controls how a job is retried. The zero value means the defaults: 3 failures, 5 losses, and a backoff
 // that doubles from 1 s to 5 min. A job that runs in a user's directory (Here, Batch or Cwd) ends at its first failure instead,
-// unless it has checkpoints or is an actor.
+// unless it has checkpoints or is an actor. A Go handler that is not an actor may fail 10 times.
 type RetryPolicy struct {
-	MaxAttempts  int           `json:"max_attempts,omitempty"`  // the job fails after this many failed attempts; 0 means 3, or 1 in a user's directory
+	MaxAttempts  int           `json:"max_attempts,omitempty"`  // the job fails after this many failed attempts; 0 means the default
 	MaxLosses    int           `json:"max_losses,omitempty"`    // the same for lost attempts, once a second worker (if any) was tried; 0 means 5
 	NoRetry      bool          `json:"no_retry,omitempty"`      // once started, never run again for any reason
 	LostTimeout  core.Duration `json:"lost_timeout,omitzero"`   // with NoRetry: how long a lost job waits for its worker to report; 0 means 24 h
@@ -32,6 +32,9 @@ const (
 	DefaultLostTimeout = 24 * time.Hour
 )
 
+// handlerAttempts outlasts an outage of about five minutes in a service that a handler calls.
+const handlerAttempts = 10
+
 // maxAttempts returns how many failed attempts end the job. In a user's directory or a copy of it, a second attempt would
 // trust the half-written files of the first, so by default only a job that is made to continue gets one.
 func (s *JobSpec) maxAttempts() int {
@@ -40,6 +43,8 @@ func (s *JobSpec) maxAttempts() int {
 		return 1
 	case (s.Here != nil || s.Batch != nil || s.Cwd != "") && s.Checkpoint == nil && !s.Actor:
 		return cmp.Or(s.Retry.MaxAttempts, 1)
+	case s.Handler != "" && !s.Actor:
+		return cmp.Or(s.Retry.MaxAttempts, handlerAttempts)
 	}
 	return cmp.Or(s.Retry.MaxAttempts, DefaultMaxAttempts)
 }

@@ -22,7 +22,7 @@ func (k *Checker) budgets(j *Job, d *jobs.JobEvent) {
 	if j.Fold.Failures != failed || j.Fold.Losses != lost {
 		k.fail(budgets, "%s has spent %d failures and %d losses, its record says %d and %d", j.ID, failed, lost, j.Fold.Failures, j.Fold.Losses)
 	}
-	failures, losses := limits(&j.Spec.Retry)
+	failures, losses := limits(&j.Spec)
 	holds := j.Spec.Array != nil && j.Spec.Array.MaxFailures > 0 // its last failure holds it
 	again := !holds && (d.Type == jobs.JobAttemptFailed || d.Type == jobs.JobLateFailure) || d.Type == entropy.JobAssigned && holds
 	if failed > failures || again && failed == failures {
@@ -52,8 +52,11 @@ func (j *Job) followHold(d *jobs.JobEvent) {
 	}
 }
 
-func limits(p *entropy.RetryPolicy) (failures, losses int) {
-	failures, losses = p.MaxAttempts, p.MaxLosses
+func limits(s *entropy.JobSpec) (failures, losses int) {
+	p := &s.Retry
+	if failures, losses = p.MaxAttempts, p.MaxLosses; s.Handler != "" && !s.Actor {
+		failures = cmp.Or(failures, 10)
+	}
 	failures = cmp.Or(failures, jobs.DefaultMaxAttempts)
 	losses = cmp.Or(losses, jobs.DefaultMaxLosses)
 	if p.NoRetry {

@@ -128,7 +128,7 @@ var options = []option{
 		"same as --run-timeout; the `DURATION` needs a unit (90m) or the form H:MM:SS"),
 	field("grace", func(s *spec) *entropy.Duration { return &s.Grace }, "`DURATION` between SIGTERM and SIGKILL when the job is stopped (default 5s)"),
 	field("max-attempts", func(s *spec) *int { return &s.Retry.MaxAttempts },
-		"fail the job after this `NUMBER` of failed attempts (default 3; 1 for run, --here and --cwd)"),
+		"fail the job after this `NUMBER` of failed attempts (default 3; 10 for --handler; 1 for run, --here and --cwd)"),
 	field("max-losses", func(s *spec) *int { return &s.Retry.MaxLosses },
 		"fail the job after this `NUMBER` of lost workers; outages do not count, and a new checkpoint resets the count (default 5)"),
 	parsed("no-retry", func(f *Flags) any { return &f.Spec.Retry.NoRetry }, takeNoRetry,
