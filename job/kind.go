@@ -90,7 +90,7 @@ func markItem(r *request) {
 func (k Kind[In, Out]) start(ctx context.Context, lab Lab, ins []In, options []Option) ([]*Call[Out], error) {
 	specs := make([]Spec, len(ins))
 	for i, in := range ins {
-		payload, err := lossless.Marshal("input of "+k.name, &in)
+		payload, err := lossless.Marshal("input of "+k.name, in)
 		if err != nil {
 			return nil, err
 		}
@@ -153,8 +153,8 @@ func outcomeOf[Out any](j *Job) (d Done[Out]) {
 
 // Unique deduplicates identical jobs submitted within one period, such as a double click or the same report requested
 // by every replica of a service. Periods start at whole multiples of the given duration, in UTC. If it is 0, jobs are
-// deduplicated until the original fails, or until a day after it succeeds. An actor always gets the same child, even after
-// a failure or in a later period.
+// deduplicated until the original fails, or until a day after it succeeds, or until an earlier failure is pruned.
+// An actor always gets the same child, even after a failure or in a later period.
 func Unique(every time.Duration) Option {
 	return func(r *request) { r.unique = &period{every} }
 }

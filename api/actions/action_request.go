@@ -221,7 +221,7 @@ func (q *Asked) Key() string {
 	return "key-" + hex.EncodeToString(h[:24])
 }
 
-// TTLOrDefault returns the time, counted from when the request was stored, within which an executor must accept it.
+// TTLOrDefault returns the time within which an executor must accept the action; see [Action.StoredAt].
 func (s *ActionSpec) TTLOrDefault() time.Duration {
 	if s.TTL == 0 {
 		return DefaultTTL

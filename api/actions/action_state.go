@@ -37,7 +37,7 @@ type Action struct {
 	Compensates    ActionID          `json:"compensates,omitempty"` // the failed action that this one compensates for
 
 	CreatedAt  time.Time  `json:"created_at"`
-	StoredAt   time.Time  `json:"stored_at"` // the TTL counts from here, by the server's clock
+	StoredAt   time.Time  `json:"stored_at"` // by the server's clock; the TTL counts from here, or a default one from the approval
 	Deadline   time.Time  `json:"deadline"`  // no attempt may be accepted after this time
 	StartedAt  *time.Time `json:"started_at"`
 	FinishedAt *time.Time `json:"finished_at"`

@@ -141,7 +141,7 @@ func workerMain(dir, server, slots string) int {
 	all, _ := fabric.Handlers(echo.Handle(handleEcho), sleeper.Handle(handleSleeper), parent.Handle(handleParent)) // fails only on duplicate names
 	maps.Copy(all, handlers)
 	w, err := fabric.OpenWorker(ctx, fabric.WorkerConfig{DataDir: filepath.Join(dir, "worker"), Server: server,
-		TokenFile: filepath.Join(dir, fabric.WorkerTokenFile), Name: "bench", Slots: n, Handlers: all})
+		TokenFile: filepath.Join(dir, fabric.WorkerTokenFile), Name: "bench", Slots: n, Handlers: all, StopTimeout: -1})
 	if err == nil {
 		err = w.Run(ctx)
 	}

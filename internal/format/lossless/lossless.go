@@ -7,9 +7,11 @@ import (
 	"cmp"
 	"encoding"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -21,6 +23,11 @@ const State = "state"
 
 // Marshal encodes a value, which what names in the error.
 func Marshal(what string, value any) (json.RawMessage, error) {
+	if v := reflect.ValueOf(value); v.Kind() == reflect.Struct || v.Kind() == reflect.Array {
+		addressable := reflect.New(v.Type()) // so that a field such as a big.Int can use its pointer's marshaler
+		addressable.Elem().Set(v)
+		value = addressable.Interface()
+	}
 	encoded, err := json.Marshal(value)
 	if err == nil { // so the value has no cycle
 		err = lossCheck{numbers: what == State}.value(reflect.ValueOf(value))
@@ -117,8 +124,11 @@ func encodesItself(v reflect.Value) bool {
 	if v.CanAddr() && v.Kind() != reflect.Pointer {
 		t = v.Addr().Type()
 	}
-	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+	return slices.ContainsFunc(marshalers, t.Implements)
 }
+
+var marshalers = []reflect.Type{reflect.TypeFor[json.Marshaler](), reflect.TypeFor[jsonv2.MarshalerTo](),
+	reflect.TypeFor[encoding.TextMarshaler](), reflect.TypeFor[encoding.TextAppender]()}
 
 // overflowsFloat reports whether v is an integer outside the range in which a float64 is exact.
 func overflowsFloat(v reflect.Value) bool {
