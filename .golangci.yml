@@ -51,7 +51,7 @@ linters:
         root:
           list-mode: strict
           files: ["${config-path}/*.go", "${config-path}/internal/transport/*.go", "${config-path}/api/**/*.go", "!$test"]
-          allow: [$gostd, github.com/entropy-fabric/entropy/api, github.com/entropy-fabric/entropy/internal/retry, github.com/entropy-fabric/entropy/internal/transport, github.com/entropy-fabric/entropy/internal/format/compression, github.com/entropy-fabric/entropy/internal/format/fastjson, github.com/entropy-fabric/entropy/internal/format/joblabel, github.com/entropy-fabric/entropy/internal/format/patch, github.com/entropy-fabric/entropy/internal/format/reasons, github.com/entropy-fabric/entropy/internal/format/runnerid, github.com/entropy-fabric/entropy/internal/format/sendactor, github.com/entropy-fabric/entropy/internal/format/turnlog]
+          allow: [$gostd, github.com/entropy-fabric/entropy/api, github.com/entropy-fabric/entropy/internal/retry, github.com/entropy-fabric/entropy/internal/transport, github.com/entropy-fabric/entropy/internal/format/compression, github.com/entropy-fabric/entropy/internal/format/fastjson, github.com/entropy-fabric/entropy/internal/format/joblabel, github.com/entropy-fabric/entropy/internal/format/lossless, github.com/entropy-fabric/entropy/internal/format/patch, github.com/entropy-fabric/entropy/internal/format/reasons, github.com/entropy-fabric/entropy/internal/format/runnerid, github.com/entropy-fabric/entropy/internal/format/sendactor, github.com/entropy-fabric/entropy/internal/format/turnlog]
         actors:
           files: ["**/actors/**/*.go", "!**/examples/**"]
           deny:

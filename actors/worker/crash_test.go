@@ -110,7 +110,7 @@ func TestAStopDuringABlockedHandlerStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer h.close()
-	defer h.shut(t.Context())
+	defer h.shut(t.Context(), time.Now())
 	h.mu.Lock() // as during a write to a stalled disk
 	go h.start(t.Context(), []supervisor.StartItem{{Assignment: jobs.Assignment{JobID: "j", AssignmentID: "a", Spec: entropy.JobSpec{Handler: "h"}}}})
 	func() {

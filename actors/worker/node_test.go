@@ -440,7 +440,7 @@ func TestHandlerFailures(t *testing.T) {
 			f.awaitDone(t, j)
 			f.do(func() {
 				c := j.completion
-				if c.Outcome != jobs.OutcomeFailed || c.ExitCode == nil || *c.ExitCode != want.code || !strings.Contains(c.Message, want.msg) || c.Permanent != (h == "permanent") {
+				if c.Outcome != jobs.OutcomeFailed || c.ExitCode == nil || *c.ExitCode != want.code || !strings.Contains(c.Message, want.msg) || c.Permanent == (h == "panic" || h == "error") {
 					t.Errorf("%s: %+v", h, c)
 				}
 			})

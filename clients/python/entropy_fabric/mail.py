@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 def send(client: Client, job: str, body: Any, key: str | None, delay: float | None = None) -> int:
     """Stores a message, and returns its number."""
     later = {} if delay is None else {"delay": f"{max(delay, 0.001):.3f}s"}
-    return int(client.call("POST", route("/v1/jobs/{}/messages", job), {"body": snapshot("message", body), "key": key or new_id(), **later})["number"])
+    message = {"body": snapshot("message", body), "key": key or new_id(), **later}
+    return int(client.call("POST", route("/v1/jobs/{}/messages", job), message)["number"])
 
 
 def ask(client: Client, job: str, body: Any, key: str | None, timeout: float) -> Any:

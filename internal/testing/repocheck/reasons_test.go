@@ -28,7 +28,7 @@ var foreignTexts = map[string][]string{
 	"internal/files/collect/match.go":             {"too many links"},
 	"internal/format/yamlfile/yamlfile.go":        {"yaml: "},
 	"internal/transport/errors.go":                {"HTTPS server", "HTTPS client"},
-	"job/turn_json.go":                            {"json: unknown field"},
+	"internal/format/lossless/lossless.go":        {"json: unknown field"},
 	"persistence/graphdb/sink.go":                 {"commit"},
 }
 
