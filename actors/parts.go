@@ -84,6 +84,7 @@ func (s *System) newParts() (p parts) {
 		Events: s.treeJournal.JobEvents, Bell: s.bell, Open: s.trees.isOpen}
 	p.turns = turns.New(turns.Config{Jobs: s.jobs, Kinds: p.kinds, Operations: s.ops, Bell: s.bell, Disk: p.disk, Events: s.treeJournal.JobEvents,
 		EachWake: cfg.Journal.EachWake, Room: s.messageRoom, Start: s.startChild, Worker: s.registry.Info, Rivals: s.rivals,
+		Actions: p.actions, Requester: p.gate.Requester,
 		Phase:   func(l *jobs.Lease) jobs.Phase { return s.registry.Told(l.WorkerID, l.AssignmentID).Phase },
 		Explain: s.Explain, Log: p.content.Log, Clock: s.listening.Now, Now: s.clock.Now, Logger: cfg.Logger})
 	p.turnService = p.turns.Service

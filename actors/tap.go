@@ -115,6 +115,7 @@ func (s *System) onCommit(batch []core.Change) {
 			before, _ := batch[i].Before.(*actions.Action)
 			s.actions.ActionChanged(before, state)
 			s.disk.ActionChanged(before, state)
+			s.turns.ActionChanged(state)
 			acts = append(acts, state)
 			continue
 		case *jobs.Array:

@@ -10,7 +10,7 @@
 //   - Leases and ACKs never expire, and nothing is pruned.
 //   - Progress is visible at once, and long output is not cut.
 //   - There are no tokens, so an actor reaches every job.
-//   - There are no stored secrets, executors, notifications or storage quotas.
+//   - There are no stored secrets, notifications or storage quotas, and no executors except those of [Execute].
 //   - The worker of Serve reads secrets from files only, and refuses commands. A job that needs a
 //     GPU, a label or an input directory stays pending.
 package entropytest

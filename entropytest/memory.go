@@ -3,6 +3,8 @@ package entropytest
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
@@ -29,15 +31,25 @@ type services interface {
 }
 
 // NewMemory returns an empty in-memory control plane.
-func NewMemory() *Memory {
+func NewMemory() *Memory { return newMemory(nil) }
+
+// newMemory returns a Memory whose orders go to x, unless that is nil.
+func newMemory(x *executor) *Memory {
 	journal, files := memjournal.Open(memjournal.New()), memjournal.NewFiles()
-	system, err := actors.Start(context.Background(), actors.Config{
+	cfg := actors.Config{
 		Journal: memoryJournal{journal}, Numbers: journal, Store: files, Checkpoints: files,
 		Conductor: newConductor(), Version: "memory",
 		CheckNotify: func(context.Context, *entropy.JobSpec) error { return nil }, // accept any notification target: tests cannot configure them
-	})
+	}
+	if x != nil {
+		cfg.Orders, cfg.OnlyCommands = x, slices.Collect(maps.Keys(x.handlers))
+	}
+	system, err := actors.Start(context.Background(), cfg)
 	if err != nil {
 		panic(fmt.Sprintf("entropytest: start the actors: %v", err)) // an empty journal in memory cannot fail
+	}
+	if x != nil {
+		x.system = system
 	}
 	return &Memory{system}
 }

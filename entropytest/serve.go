@@ -32,7 +32,8 @@ const (
 //	frame, err := Render.Run(t.Context(), lab, scene)
 func Serve(t testing.TB, handlers ...job.Handler) job.Lab {
 	t.Helper()
-	m := NewMemory()
+	x, handlers := newExecutor(t, handlers)
+	m := newMemory(x)
 	w := &worker{t: t, memory: m, service: m.Fabric().Worker(serveName),
 		handlers: map[string]job.Func{}, running: map[entropy.AssignmentID]*run{}}
 	for _, h := range handlers {

@@ -94,14 +94,15 @@ func (t *Turn) Timer(name string, delay time.Duration, body any) {
 	t.record(e, err)
 }
 
-// Start starts a child job and returns its ID. A later turn gets the child's end or refusal from [Turn.Ended].
+// Start starts a child job and returns its ID. A later turn gets the child's end or refusal from [Turn.Ended]. For a
+// Go handler, use [Kind.StartIn].
 func (t *Turn) Start(spec Spec) ID {
 	id := ID(entropy.NewID())
 	t.record(jobs.TurnEffect{Start: id, Spec: &spec}, nil)
 	return id
 }
 
-// Cancel cancels a child job, unless it has ended.
+// Cancel cancels a child job or an action, unless it has ended.
 func (t *Turn) Cancel(id ID) {
 	t.record(jobs.TurnEffect{Cancel: id}, core.ValidateID("the child's ID", string(id)))
 }
@@ -122,7 +123,9 @@ func (t *Turn) record(e jobs.TurnEffect, err error) {
 		t.check(cmp.Or(err, json.Unmarshal(encoded, e.Spec)))
 		t.bytes += len(encoded)
 	}
-	t.bytes += len(e.Body)
+	if t.bytes += len(e.Body); e.Action != nil {
+		t.bytes += len(e.Action.Attrs)
+	}
 	if t.bytes > maxEffectBytes || len(t.result.Effects) == maxEffects {
 		t.check(fmt.Errorf("a turn may have at most %d sends, timers and children, with %d bytes in all", maxEffects, maxEffectBytes))
 	}

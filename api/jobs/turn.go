@@ -25,12 +25,12 @@ type TurnMessage struct {
 	Returned *ReturnedSend   `json:"returned,omitempty"`
 }
 
-// ChildEnd reports the end of a job that a turn started. A job that was refused counts as failed.
+// ChildEnd reports the end of a job or an action that a turn started. One that was refused counts as failed.
 type ChildEnd struct {
 	ID      core.JobID      `json:"id"`
 	State   State           `json:"state"`
-	Message string          `json:"message,omitempty"` // why the job failed or was refused
-	Result  json.RawMessage `json:"result,omitempty"`  // what its handler returned
+	Message string          `json:"message,omitempty"` // why it failed or was refused
+	Result  json.RawMessage `json:"result,omitempty"`  // what its handler or executor returned
 }
 
 // ReturnedSend is a message that could not be delivered, or that its recipient rejected.
@@ -65,10 +65,17 @@ type TurnResult struct {
 type TurnEffect struct {
 	To     ActorName  `json:"to,omitzero"`      // sends Body
 	Timer  string     `json:"timer,omitempty"`  // replaces this timer with one that sends Body after Delay; a nil Body cancels it
-	Start  core.JobID `json:"start,omitempty"`  // starts Spec under this newly generated ID
+	Start  core.JobID `json:"start,omitempty"`  // starts Spec or Action under this newly generated ID
 	Cancel core.JobID `json:"cancel,omitempty"` // cancels this child
 
-	Body  json.RawMessage `json:"body,omitempty"`
-	Delay core.Duration   `json:"delay,omitzero"`
-	Spec  *JobSpec        `json:"spec,omitempty"` // with To, see NamedMessage.Define
+	Body   json.RawMessage `json:"body,omitempty"`
+	Delay  core.Duration   `json:"delay,omitzero"`
+	Spec   *JobSpec        `json:"spec,omitempty"` // with To, see NamedMessage.Define
+	Action *TurnAction     `json:"action,omitempty"`
+}
+
+// TurnAction is an action that a turn requests, with the rights of its kind's owner. It ends like a child job.
+type TurnAction struct {
+	EntityID string          `json:"entity_id,omitempty"`
+	Attrs    json.RawMessage `json:"attrs"` // as in any request for an action
 }

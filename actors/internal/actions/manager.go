@@ -125,6 +125,9 @@ func (s Manager) ActionChanged(before, a *actions.Action) {
 	s.cfg.Bell.Ring(actionKey(a.ID))
 }
 
+// EachOpenAction calls f with every unfinished action, without its request and arguments.
+func (s Manager) EachOpenAction(f func(*actions.Action)) error { return s.eachOpenAction(f) }
+
 // LetterChanged applies a committed change of a dead letter.
 func (s Manager) LetterChanged(d *entropy.DeadLetter) { s.backlog.letter(d) }
 

@@ -117,14 +117,37 @@ func (g *Gate) BeginRunner(k *jobs.ActorKind) (*Request, error) {
 // BeginChildren begins a request that the control plane makes for an actor. It has the rights of the actor's token, but needs
 // no live attempt. It fails if the actor's owner could no longer submit the actor.
 func (g *Gate) BeginChildren(parent *entropy.Job) (*Request, error) {
-	if who, ok := g.current(parent.Principal, parent.OwnedSince()); !ok || rights.CheckOwner(who, &parent.Spec) != nil {
-		return nil, entropy.Errorf(entropy.CodeForbidden, "permission denied: %s, who owns job %s, was removed or may no longer submit it",
-			rights.Describe(parent.Principal), parent.ID)
+	if _, err := g.ownerOfActor(parent); err != nil {
+		return nil, err
 	}
 	r := g.request(core.Principal{Role: core.RoleJob, Name: string(parent.ID), Tenant: parent.TenantName()})
 	r.owner = parent.Principal
 	r.setParent(parent)
 	return r, nil
+}
+
+// ownerOfActor returns the permissions of an actor's owner, unless they could no longer submit the actor.
+func (g *Gate) ownerOfActor(actor *entropy.Job) (core.Principal, error) {
+	who, ok := g.current(actor.Principal, actor.OwnedSince())
+	if !ok || rights.CheckOwner(who, &actor.Spec) != nil {
+		return who, entropy.Errorf(entropy.CodeForbidden, "permission denied: %s, who owns job %s, was removed or may no longer submit it",
+			rights.Describe(actor.Principal), actor.ID)
+	}
+	return who, nil
+}
+
+// Requester returns who requests the actions of a named actor. That is its owner, who therefore cannot approve them. An actor
+// has no owner if a program has defined it inside the control plane's process.
+func (g *Gate) Requester(actor *entropy.Job) (core.Principal, error) {
+	who, err := g.ownerOfActor(actor)
+	switch role, name, _ := strings.Cut(actor.Principal, ":"); {
+	case err != nil || who.Role == core.RolePerson:
+		return who, err
+	case role == "":
+		return core.Principal{Role: core.RoleJob, Name: string(actor.ID)}, nil
+	default:
+		return core.Principal{Role: core.Role(role), Name: name}, nil
+	}
 }
 
 // MaySend returns an error unless a job may send to any actor of a kind.

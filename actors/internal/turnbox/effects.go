@@ -26,6 +26,7 @@ type Delivery struct {
 	Start  entropy.JobID     `json:"start,omitempty"`
 	Cancel entropy.JobID     `json:"cancel,omitempty"`
 	Spec   *entropy.JobSpec  `json:"spec,omitempty"` // see jobs.TurnEffect
+	Action *jobs.TurnAction  `json:"action,omitempty"`
 }
 
 // draft collects the outcomes of turns into a commit.
@@ -62,7 +63,7 @@ func (d *draft) addTurn(m message, t *jobs.TurnResult) error {
 		case x.To.Kind != "":
 			d.send(Delivery{To: x.To, Spec: x.Spec}, x.Body)
 		default:
-			d.deliveries = append(d.deliveries, Delivery{Start: x.Start, Cancel: x.Cancel, Spec: x.Spec})
+			d.deliveries = append(d.deliveries, Delivery{Start: x.Start, Cancel: x.Cancel, Spec: x.Spec, Action: x.Action})
 		}
 	}
 	return nil

@@ -85,11 +85,16 @@ func (n *normalizer) effect(x *jobs.TurnEffect) (size int) {
 		}
 	}
 	n.require(targets == 1, "an effect needs exactly one of to, timer, start and cancel")
-	n.require(x.Start == "" || x.Spec != nil, "a start needs a spec")
+	n.require(x.Start == "" || (x.Spec == nil) != (x.Action == nil), "a start needs a spec or an action")
+	n.require(x.Start != "" || x.Action == nil, "an action needs the ID under which it starts")
 	if x.Spec != nil {
 		spec, err := json.Marshal(x.Spec)
 		n.require(err == nil, "a spec cannot be encoded")
 		size = len(spec)
+	}
+	if x.Action != nil {
+		n.require(json.Valid(x.Action.Attrs), "an action needs attrs")
+		size = len(x.Action.EntityID) + len(x.Action.Attrs)
 	}
 	return size + Overhead + n.compact("message", &x.Body)
 }

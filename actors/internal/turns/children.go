@@ -23,7 +23,7 @@ func (r *round) startChild(ctx context.Context, d *turnbox.Delivery) (*jobs.Chil
 	case r.isChild(child) && !slices.Contains(r.from.ActorRecord().TurnRecord().Children, string(d.Start)): // the actor has finished
 		return nil, nil
 	case child.State != "" || d.Spec == nil: // a lost commit leaves no spec
-		return r.endOf(child), nil
+		return r.endOf(ctx, child)
 	}
 	if err = r.cfg.Start(ctx, r.from, entropy.Submission{ID: d.Start, Spec: *d.Spec}); !refused(err) {
 		return nil, err
@@ -31,10 +31,13 @@ func (r *round) startChild(ctx context.Context, d *turnbox.Delivery) (*jobs.Chil
 	return &jobs.ChildEnd{ID: d.Start, State: entropy.Failed, Message: entropy.AsError(err).Message}, nil
 }
 
-// cancelChild cancels a job if it is an unfinished child.
+// cancelChild cancels a job or an action if it is an unfinished child.
 func (r *round) cancelChild(ctx context.Context, id entropy.JobID) error {
 	child, err := r.peek(ctx, id)
-	if err != nil || !r.isChild(child) || child.State.Terminal() {
+	if err == nil && !r.isChild(child) {
+		return r.cancelAction(ctx, id)
+	}
+	if err != nil || child.State.Terminal() {
 		return err
 	}
 	_, err = r.cfg.Jobs.Command(ctx, id, &job.Command{Cmd: jobs.Cancel{Message: "its parent canceled it", Principal: r.principal()}})
@@ -48,8 +51,22 @@ func (r *round) isChild(j *entropy.Job) bool {
 	return j.Parent() == r.from.ID && j.DescendsFrom(r.from)
 }
 
-// endOf returns the end of a child that was started, or nil if it is unfinished.
-func (r *round) endOf(j *entropy.Job) *jobs.ChildEnd {
+// endOf returns the end of a child that was started, or nil if it is unfinished. j is the job with its ID, as peek returns it.
+func (r *round) endOf(ctx context.Context, j *entropy.Job) (*jobs.ChildEnd, error) {
+	if r.isChild(j) {
+		return r.endOfJob(j), nil
+	}
+	a, err := r.action(ctx, j.ID)
+	switch {
+	case err != nil:
+		return nil, err
+	case a != nil:
+		return endOfAction(a), nil
+	}
+	return r.endOfJob(j), nil
+}
+
+func (r *round) endOfJob(j *entropy.Job) *jobs.ChildEnd {
 	switch {
 	case j.State == "":
 		return &jobs.ChildEnd{ID: j.ID, State: entropy.Failed, Message: "the job is missing from the journal"}
@@ -64,7 +81,8 @@ func (r *round) endOf(j *entropy.Job) *jobs.ChildEnd {
 }
 
 // reportEnds puts the ends of the given children, or of all that have ended, into the mailbox. It leaves out those whose
-// start was in the outbox when the round began: startChild reports them, or their end causes another round.
+// start was in the outbox when the round began: startChild reports them, or their end causes another round. If the
+// actor was canceled, it cancels the actions among them, as the tree of jobs does with the others.
 func (r *round) reportEnds(ctx context.Context, ids []entropy.JobID, all bool) error {
 	record, starting := r.from.ActorRecord().TurnRecord(), map[entropy.JobID]bool{}
 	for _, e := range record.Outbox {
@@ -80,7 +98,14 @@ func (r *round) reportEnds(ctx context.Context, ids []entropy.JobID, all bool) e
 			if err != nil {
 				return err
 			}
-			if end := r.endOf(child); end != nil && !starting[id] {
+			end, err := r.endOf(ctx, child)
+			if end == nil && err == nil && r.from.EndsDescendants() {
+				err = r.cancelAction(ctx, id)
+			}
+			if err != nil {
+				return err
+			}
+			if end != nil && !starting[id] {
 				s.Ends = append(s.Ends, *end)
 			}
 		}

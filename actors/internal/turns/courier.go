@@ -1,11 +1,13 @@
 package turns
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/internal/format/actorid"
 )
 
@@ -27,21 +29,22 @@ type courier struct {
 type agenda struct {
 	due, running bool
 	retrying     bool            // a retry message is on its way
-	ended        []entropy.JobID // children that have ended
+	children     []entropy.JobID // those that may have ended, or must be canceled
 	allChildren  bool            // any child may have ended
 }
 
 // The courier's messages.
 type (
 	visit struct {
-		actor, ended entropy.JobID
+		actor, child entropy.JobID
 		allChildren  bool
 	}
 	revisit   entropy.JobID
 	roundOver struct {
-		actor   entropy.JobID
-		stalled bool
-		err     error
+		actor    entropy.JobID
+		children []entropy.JobID
+		stalled  bool
+		err      error
 	}
 	search     struct{}
 	searchOver struct{ err error }
@@ -79,14 +82,18 @@ func (x *courier) failed(err error) bool {
 }
 
 func (x *courier) search(c *es.Context) {
-	self, each := c.Self(), x.s.cfg.EachWake
+	self, cfg := c.Self(), &x.s.cfg
 	c.Go(func() any {
-		return searchOver{each(context.Background(), func(id entropy.JobID, _ time.Time) error {
+		return searchOver{cmp.Or(cfg.EachWake(context.Background(), func(id entropy.JobID, _ time.Time) error {
 			if actorid.Reserved(id) {
 				self.Tell(visit{actor: id, allChildren: true})
 			}
 			return nil
-		})}
+		}), cfg.Actions.EachOpenAction(func(a *actions.Action) { // its actor may have been canceled just before a crash
+			if v, ok := visitFor(a); ok {
+				self.Tell(v)
+			}
+		}))}
 	})
 }
 
@@ -99,8 +106,8 @@ func (x *courier) add(v visit) *agenda {
 	if !a.due && !a.running {
 		x.ready = append(x.ready, v.actor)
 	}
-	if a.due, a.allChildren = true, a.allChildren || v.allChildren; v.ended != "" {
-		a.ended = append(a.ended, v.ended)
+	if a.due, a.allChildren = true, a.allChildren || v.allChildren; v.child != "" {
+		a.children = append(a.children, v.child)
 	}
 	return a
 }
@@ -112,8 +119,8 @@ func (x *courier) startRounds(c *es.Context) {
 		*x.actors[id] = agenda{running: true, retrying: work.retrying}
 		x.running++
 		c.Go(func() any {
-			stalled, err := s.runRound(id, work.ended, work.allChildren)
-			return roundOver{id, stalled, err}
+			stalled, err := s.runRound(id, work.children, work.allChildren)
+			return roundOver{id, work.children, stalled, err}
 		})
 	}
 }
@@ -124,7 +131,9 @@ func (x *courier) onRoundOver(c *es.Context, m roundOver) {
 		return
 	}
 	x.running--
-	a.running, a.allChildren = false, a.allChildren || m.err != nil
+	if a.running = false; m.err != nil {
+		a.allChildren, a.children = true, append(a.children, m.children...) // a canceled actor no longer lists its children
+	}
 	if (x.failed(m.err) || m.stalled) && !a.retrying {
 		a.retrying = true
 		c.After(retryInterval, revisit(m.actor))

@@ -1,6 +1,7 @@
 package turns
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -99,13 +100,15 @@ func (s *Service) addEnd(ctx context.Context, parent *entropy.Job, id entropy.Jo
 	if err != nil {
 		return err
 	}
-	if child.State == "" {
+	of := &round{Service: s, from: parent}
+	if action, err := of.action(ctx, id); err == nil && action == nil && child.State == "" {
 		return r.AddEnd(&jobs.ChildEnd{ID: id, State: entropy.Canceled, Message: "its parent was canceled; it never started, or has been pruned"})
 	}
-	if end := (&round{Service: s, from: parent}).endOf(child); end != nil {
-		return r.AddEnd(end)
+	end, err := of.endOf(ctx, child)
+	if end == nil {
+		return cmp.Or(err, errUnsettled)
 	}
-	return errUnsettled
+	return r.AddEnd(end)
 }
 
 // keep stores messages with the canceled job that has caused them. If the actor was brought back, it stores nothing, and

@@ -38,7 +38,7 @@ type round struct {
 }
 
 // runRound delivers effects, and reports the ends of the given children or of all. It returns whether a lane is stalled.
-func (s *Service) runRound(id entropy.JobID, ended []entropy.JobID, allChildren bool) (stalled bool, err error) {
+func (s *Service) runRound(id entropy.JobID, children []entropy.JobID, allChildren bool) (stalled bool, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), roundTimeout)
 	defer cancel()
 	j, err := s.peek(ctx, id)
@@ -57,8 +57,8 @@ func (s *Service) runRound(id entropy.JobID, ended []entropy.JobID, allChildren 
 	if err == nil && j.State.Terminal() && turnbox.Waiting(j) > 0 {
 		_, err = ask[any](ctx, s, id, turnbox.Drain{})
 	}
-	if err == nil && (allChildren || len(ended) > 0) {
-		err = r.reportEnds(ctx, ended, allChildren)
+	if err == nil && (allChildren || len(children) > 0) {
+		err = r.reportEnds(ctx, children, allChildren)
 	}
 	return s.stalls.has(j), err
 }
@@ -115,6 +115,8 @@ func (r *round) deliver(ctx context.Context, e *turnlog.Effect) (*jobs.ChildEnd,
 	switch {
 	case err != nil:
 		return nil, err
+	case d.Action != nil:
+		return r.requestAction(ctx, &d)
 	case d.Start != "":
 		return r.startChild(ctx, &d)
 	case d.Cancel != "":

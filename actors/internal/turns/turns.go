@@ -22,6 +22,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/lender"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/internal/turnbox"
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/api/auth"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
@@ -38,17 +39,27 @@ type Config struct {
 	Disk       disk.Manager
 	Events     turnbox.Events
 	// EachWake lists, among others, the named actors that have messages, effects to deliver or children to watch.
-	EachWake func(ctx context.Context, f func(id entropy.JobID, at time.Time) error) error
-	Room     func(ctx context.Context, n int) error // fails if n bytes would take the space of the jobs' own records
-	Start    func(ctx context.Context, parent *entropy.Job, child entropy.Submission) error
-	Worker   func(entropy.WorkerID) (entropy.WorkerInfo, bool)
-	Phase    func(*jobs.Lease) jobs.Phase
-	Rivals   func(context.Context) (map[entropy.JobID]lender.Rival, error)
-	Explain  func(context.Context, entropy.JobID) (entropy.Explanation, error)
-	Log      func(context.Context, entropy.LogQuery) (entropy.LogChunk, error)
-	Clock    func() time.Duration // see lender.Config
-	Now      func() time.Time
-	Logger   *slog.Logger
+	EachWake  func(ctx context.Context, f func(id entropy.JobID, at time.Time) error) error
+	Room      func(ctx context.Context, n int) error // fails if n bytes would take the space of the jobs' own records
+	Start     func(ctx context.Context, parent *entropy.Job, child entropy.Submission) error
+	Actions   Actions
+	Requester func(actor *entropy.Job) (core.Principal, error) // of its actions
+	Worker    func(entropy.WorkerID) (entropy.WorkerInfo, bool)
+	Phase     func(*jobs.Lease) jobs.Phase
+	Rivals    func(context.Context) (map[entropy.JobID]lender.Rival, error)
+	Explain   func(context.Context, entropy.JobID) (entropy.Explanation, error)
+	Log       func(context.Context, entropy.LogQuery) (entropy.LogChunk, error)
+	Clock     func() time.Duration // see lender.Config
+	Now       func() time.Time
+	Logger    *slog.Logger
+}
+
+// Actions requests, reads and cancels the actions of turns.
+type Actions interface {
+	RequestAction(ctx context.Context, r entropy.ActionRequest) (entropy.ActionResult, error)
+	Action(ctx context.Context, id entropy.ActionID) (entropy.ActionInfo, error)
+	SetAction(ctx context.Context, id entropy.ActionID, verb entropy.ActionVerb, op entropy.Operation) (entropy.ActionInfo, error)
+	EachOpenAction(f func(*actions.Action)) error
 }
 
 // Service implements the methods of actors.System for turns, which it exports by embedding. It is safe for concurrent use.
@@ -119,12 +130,17 @@ func (m Manager) JobChanged(before, j *entropy.Job) {
 		if before != nil && outboxMoved(before, j) || j.State.Terminal() && j.Actor.Unsettled() {
 			m.courier.Tell(visit{actor: j.ID})
 		}
+		if before != nil && j.State.Terminal() {
+			for _, id := range before.ActorRecord().TurnRecord().Children {
+				m.courier.Tell(visit{actor: j.ID, child: entropy.JobID(id)})
+			}
+		}
 	case j.RunnerOf() != "":
 		if m.lender.RunnerChanged(j); j.State.Terminal() {
 			m.singles.forgetRunner(j.ID)
 		}
 	case j.Lineage != nil && j.State.Terminal() && actorid.Reserved(j.Parent()):
-		m.courier.Tell(visit{actor: j.Parent(), ended: j.ID})
+		m.courier.Tell(visit{actor: j.Parent(), child: j.ID})
 	}
 }
 

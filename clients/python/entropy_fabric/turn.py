@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .errors import InvalidRequest
@@ -24,12 +24,12 @@ MAX_EFFECT_BYTES = 1 << 20
 
 
 class Ended(NamedTuple):
-    """The end of a job that a turn started. A job that was refused counts as failed."""
+    """The end of a job or an action that a turn started. One that was refused counts as failed."""
 
     id: str
     state: str
     message: str  # why it failed or was refused
-    result: Any  # what its Go handler returned
+    result: Any  # what its Go handler or its executor returned
 
 
 class Returned(NamedTuple):
@@ -88,8 +88,18 @@ class Turn:
         self._record({"start": child, "spec": json.loads(encode("job", child_spec(self._transport, command, job), MAX_EFFECT_BYTES))})
         return child
 
+    def request(self, command: str, args: Mapping[str, Any] | None = None, *, entity_id: str = "", approval: bool = False,
+                ttl: Duration | None = None, timeout: Duration | None = None, retry: Mapping[str, Any] | None = None) -> str:
+        """Requests an action as ``Client.request`` does, with the rights of the kind's owner, and returns its ID.
+        A later turn gets its end or refusal in ``ended``."""
+        from .action import envelope  # slow to import
+
+        child, asked = new_id(), {"approval": approval, "ttl": ttl, "timeout": timeout, "retry": snapshot("retry", retry)}
+        self._record({"start": child, "action": {"entity_id": entity_id, "attrs": envelope(command, args, asked)["attrs"]}})
+        return child
+
     def cancel(self, child: str) -> None:
-        """Cancels a child job, unless it has ended."""
+        """Cancels a child job or an action, unless it has ended."""
         self._record({"cancel": _check_id("job ID", child)})
 
     def finish(self, result: Any = None) -> None:
@@ -118,7 +128,7 @@ class Turn:
             kind = self._message["returned"]["to"]["kind"]
             raise RuntimeError(f"a send to the kind {kind!r} was rejected or undeliverable, and the function did not read turn.returned")
         if self._unseen:
-            raise RuntimeError("a child job ended, and the function did not read turn.ended")
+            raise RuntimeError("a child job or an action ended, and the function did not read turn.ended")
 
 
 def address(kind: str, name: str) -> dict[str, str]:

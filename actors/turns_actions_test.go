@@ -1,0 +1,84 @@
+package actors_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/jobs"
+)
+
+func request(id entropy.JobID, attrs string) jobs.TurnEffect {
+	return jobs.TurnEffect{Start: id, Action: &jobs.TurnAction{Attrs: []byte(attrs)}}
+}
+
+const needsApproval = `{"command":"publish","approval":true}`
+
+func (l *turnLab) wantAction(id entropy.ActionID, want actions.ActionState) {
+	l.t.Helper()
+	if a, err := l.sys.Action(context.Background(), id); err != nil || a.State != want {
+		l.t.Fatalf("action %s is %s, want %s: %v", id, a.State, want, err)
+	}
+}
+
+func TestTurnActionsAreRequestedAndReportedOnce(t *testing.T) {
+	inTurnLab(t, 4, func(l *turnLab) {
+		ctx := context.Background()
+		_, err := l.sys.RequestAction(ctx, entropy.ActionRequest{Envelope: []byte(`{"id":"foreign","event_type":"action.requested","attrs":` + needsApproval + `}`)})
+		l.wantCode(err, "")
+		l.tellNamed("a", "1")
+		l.failEvents(jobs.JobEffectsDelivered)
+		first := oneTurn(1, request("bad", `{"command":"no.dots"}`), request("foreign", needsApproval), request("asked", needsApproval),
+			request("undone", needsApproval), jobs.TurnEffect{Cancel: "undone"}, jobs.TurnEffect{Cancel: "foreign"})
+		loan := l.turns("a", first, "")
+		l.w.restartControl()
+		l.failEvents(jobs.JobMessageReceived)
+		_, err = l.sys.SetAction(ctx, "asked", actions.ActionReject, entropy.Operation{})
+		l.wantCode(err, "")
+		synctest.Wait()
+		for range 2 {
+			l.w.restartControl()
+			l.wantCode(l.commit(loan, first), "")
+			l.next("a", "2:bad-failed 3:foreign-failed 4:undone-canceled 5:asked-failed")
+		}
+		l.wantAction("foreign", actions.ActionAwaiting)
+		if page, err := l.sys.Actions(ctx, entropy.ActionFilter{}); err != nil || len(page.Actions) != 3 {
+			t.Errorf("there are %d actions: %v", len(page.Actions), err)
+		}
+	})
+}
+
+func TestCanceledActorCancelsItsActions(t *testing.T) {
+	for _, crashes := range []bool{false, true} {
+		inTurnLab(t, 4, func(l *turnLab) {
+			id := l.tellNamed("a", "1")
+			l.turns("a", oneTurn(1, request("asked", needsApproval)), "")
+			if crashes {
+				l.failEvents(actions.ActionCanceledType)
+			}
+			l.cancel(id)
+			if synctest.Wait(); crashes {
+				l.wantAction("asked", actions.ActionAwaiting)
+				l.w.restartControl()
+			}
+			l.wantAction("asked", actions.ActionCanceled)
+			_, err := l.sys.Retry(context.Background(), id, entropy.Operation{})
+			l.wantCode(err, "")
+			l.next("a", "1:asked-canceled")
+		})
+	}
+}
+
+func TestFinishedActorLeavesItsActions(t *testing.T) {
+	inTurnLab(t, 4, func(l *turnLab) {
+		id := l.tellNamed("a", "1")
+		last := oneTurn(1, request("asked", needsApproval))
+		last.Turns[0].Finish = []byte("null")
+		l.handle("a", last)
+		l.w.restartControl()
+		l.want(id, entropy.Succeeded)
+		l.wantAction("asked", actions.ActionAwaiting)
+	})
+}
