@@ -14,7 +14,7 @@ import (
 func TestResumeContinuesAnActor(t *testing.T) {
 	inLab(t, func(l *lab) {
 		ctx, w := context.Background(), l.actorWorker(1)
-		old := l.submit(entropy.JobSpec{Actor: true, Retry: entropy.RetryPolicy{MaxAttempts: 1}})
+		old := l.submit(entropy.JobSpec{Actor: true, Retry: entropy.RetryPolicy{MaxAttempts: 1, NonRetryable: []int{1}}})
 		h := w.run()
 		timer := func(body string) {
 			_, err := l.sys.Send(tokenOf(h), old, jobs.Outgoing{Body: json.RawMessage(body), Delay: entropy.Duration(time.Hour)})

@@ -2,6 +2,7 @@ package actors_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -69,6 +70,19 @@ func TestCanceledActorCancelsItsActions(t *testing.T) {
 			l.next("a", "1:asked-canceled")
 		})
 	}
+}
+
+func TestKindDefinedByAJobRequestsNoActions(t *testing.T) {
+	inTurnLab(t, 4, func(l *turnLab) {
+		l.submit(entropy.JobSpec{Actor: true})
+		token := tokenOf(l.w.run())
+		_, err := l.sys.SendNamed(token, jobs.NamedMessage{To: jobs.ActorName{Kind: "own", Name: "a"}, Body: []byte("1"), Define: &entropy.JobSpec{Command: []string{"true"}}})
+		l.wantCode(err, "")
+		l.handle("a", oneTurn(1, request("asked", needsApproval)))
+		if end := l.borrow()[0].Messages[0].Ended; !strings.Contains(end.Message, "was defined by a job") {
+			t.Errorf("the action ended as %+v", end)
+		}
+	})
 }
 
 func TestFinishedActorLeavesItsActions(t *testing.T) {

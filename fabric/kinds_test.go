@@ -163,7 +163,7 @@ func TestRunnerTokenReachesItsKind(t *testing.T) {
 	}
 }
 
-func TestPersistentTokenReachesItsOwnersActors(t *testing.T) {
+func TestTokenReachesItsOwnersActors(t *testing.T) {
 	l, ctx := newKindLab(t), t.Context()
 	spec := entropy.JobSpec{Command: []string{"true"}, Actor: true}
 	for _, user := range []string{"owner", "colleague", "stranger"} {
@@ -176,16 +176,16 @@ func TestPersistentTokenReachesItsOwnersActors(t *testing.T) {
 			_, sendErr := actor.Send(ctx, to, jobs.Outgoing{Body: []byte("1")})
 			_, askErr := actor.AwaitReply(ctx, to, 1, 0)
 			_, readErr := actor.Job(ctx, to)
-			if may := spec.Persistent && to == "owner"; (sendErr == nil) != may || (askErr == nil) != may || readErr == nil {
+			if may := to == "owner"; (sendErr == nil) != may || (askErr == nil) != may || readErr == nil {
 				t.Errorf("persistent=%t, to %s: %v, %v, %v", spec.Persistent, to, sendErr, askErr, readErr)
 			}
 		}
 		child := entropy.Submission{Spec: entropy.JobSpec{Command: spec.Command, Persistent: true}, Hold: true}
 		results, err := actor.Submit(ctx, []entropy.Submission{child})
-		if (err == nil && results[0].Err() == nil) != spec.Persistent {
+		if err != nil || results[0].Err() != nil {
 			t.Errorf("persistent=%t, a persistent child: %v, %v", spec.Persistent, results, err)
 		}
-		if _, err := l.send(actor, "ann"); (err == nil) != spec.Persistent {
+		if _, err := l.send(actor, "ann"); err != nil {
 			t.Errorf("persistent=%t, to a kind: %v", spec.Persistent, err)
 		}
 	}

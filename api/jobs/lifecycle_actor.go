@@ -110,30 +110,9 @@ func (j *Job) awake(d Decision, now time.Time) Decision {
 	return d
 }
 
-// maxStrikes limits how many consecutive messages may be rejected for causing failures. Further failures are blamed
-// on the actor.
-const maxStrikes = 10
-
-// blamesMessage reports whether to reject the message that an actor was handling instead of failing the job. This
-// applies only when the job has no retries left, and the actor has answered, saved or finished all earlier messages.
-func (c *Complete) blamesMessage(j *Job) bool {
-	a := j.ActorRecord()
-	return !j.Spec.Persistent && a.Handling == a.Gaps.Next(j.handled()) && a.Strikes < maxStrikes &&
-		(c.Reason == ReasonExit || c.Reason == ReasonTimeout) && !c.Permanent && j.Spec.Retry.retryable(c.ExitCode) && !c.allowsRetry(j)
-}
-
 // handled returns the last message that the actor has answered, saved or marked as done.
 func (j *Job) handled() uint64 {
 	return max(j.ActorRecord().Through, j.ActorRecord().Replied, j.Mail().Done)
-}
-
-// rejectMessage ends a failed attempt without counting it, and withholds its last message from later attempts.
-func (j *Job) rejectMessage(a JobAttrs, now time.Time) Decision {
-	a.RetryAt = &now
-	rejection := &MailAttrs{Number: j.Actor.Handling, Rejected: "it kept failing on this message"}
-	return Decision{Events: []JobEvent{
-		{JobMessageReplied, now, JobAttrs{AssignmentID: a.AssignmentID, Mail: rejection, Actor: &actorlog.ActorAttrs{Handling: &rejection.Number}}},
-		{JobAttemptFailed, now, a}}}
 }
 
 // countUnread adds the number of unread messages to an actor's final event. If a stateful actor does not succeed,
@@ -202,7 +181,7 @@ func (j *Job) applyActor(e *JobEvent) {
 
 // applySaved applies an actor's saved state. A changed value resets the job's count of lost attempts, as a checkpoint
 // does. If the state also reflects a new message or a new child's end, the count of failures is reset too. Saving alone
-// never resets the failures, so an actor that always fails still runs out of attempts.
+// never resets the failures, so an actor that always fails is still held.
 func (j *Job) applySaved(a *actorlog.ActorRecord, x *actorlog.ActorAttrs, through uint64) {
 	advanced := through > max(a.Through, a.LastRejected) || x.Ends > a.Ends
 	if advanced || x.Checksum != a.Checksum {

@@ -21,26 +21,33 @@ func TestAttemptFromBeforeARestoreIsFenced(t *testing.T) {
 	p.must(ReplyToMail{AssignmentID: p.start(), Number: 1})
 }
 
-func TestOnlyABrokenActorFailsOnMessages(t *testing.T) {
-	for _, c := range []struct {
-		stateful              bool
-		batch, rejected, read int
-		reason                Reason
-	}{{true, 1, maxStrikes, maxStrikes, ReasonExit}, {true, 1, maxStrikes, maxStrikes, ReasonTimeout}, {true, 2, 0, 0, ReasonExit}, {false, 1, 0, 1, ReasonExit}} {
-		p := newPatient(t, JobSpec{Actor: true})
-		for !p.State.Terminal() && p.Attempt < 100 {
+func TestActorWithStateIsHeld(t *testing.T) {
+	for name, c := range map[string]struct {
+		retry               RetryPolicy
+		stateful, permanent bool
+		held                bool
+	}{
+		"with a state":       {stateful: true, held: true},
+		"without a state":    {},
+		"a permanent error":  {stateful: true, permanent: true},
+		"a final exit code":  {stateful: true, retry: RetryPolicy{NonRetryable: []int{1}}},
+		"must not run twice": {stateful: true, retry: RetryPolicy{NoRetry: true}},
+	} {
+		p := newPatient(t, JobSpec{Actor: true, Retry: c.retry})
+		p.must(PutMail{Body: []byte("1")})
+		for !p.State.Terminal() && p.Attempt < 20 {
 			id := p.start()
-			p.must(PutMail{Body: []byte("1")})
-			p.must(PutMail{Body: []byte("2")})
-			p.must(ReadMail{AssignmentID: id, Through: uint64(p.ActorRecord().Rejected + c.batch), State: c.stateful})
-			if c.stateful { // saving the state at each start does not count as progress
-				p.must(SaveState{AssignmentID: id, Through: p.Actor.LastRejected, Done: FinishMail{AssignmentID: id}})
-				p.must(ReadMail{AssignmentID: id, Handling: new(p.Actor.Read)})
-			}
-			p.must(Complete{WorkerID: "w", AssignmentID: id, Outcome: OutcomeFailed, Reason: c.reason})
+			p.must(ReadMail{AssignmentID: id, Through: 1, State: c.stateful, Handling: new(uint64(1))})
+			p.must(Complete{WorkerID: "w", AssignmentID: id, Outcome: OutcomeFailed, Reason: ReasonExit, ExitCode: new(1), Permanent: c.permanent})
 		}
-		if p.State != Failed || p.Actor.Rejected != c.rejected || p.Actor.Unread != 2*p.Attempt-c.read {
-			t.Errorf("%+v: it is %s with %+v", c, p.State, p.Actor)
+		if p.ActorHeld() != c.held || (p.State == Failed) == c.held || p.Actor.Rejected > 0 {
+			t.Errorf("%s: it is %s with %+v", name, p.State, p.Actor)
+		}
+		if !c.held {
+			continue
+		}
+		if p.must(SkipMail{Number: 1}); p.ActorHeld() || p.State != Pending {
+			t.Errorf("after a skip, it is %s with %+v", p.State, p.Actor)
 		}
 	}
 }

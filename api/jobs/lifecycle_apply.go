@@ -68,7 +68,7 @@ func (j *Job) Apply(e JobEvent) error {
 	if j.Spec.Named != nil {
 		j.applyTurns(&e)
 	}
-	if j.Spec.Persistent {
+	if x := e.Attrs.Actor; j.Spec.Persistent || j.ActorHeld() || x != nil && (x.Held || x.Skipped) {
 		j.applyPersistent(&e)
 	}
 	j.State = next

@@ -148,8 +148,6 @@ func (c *Complete) accept(j *Job, now time.Time) Decision {
 	case j.ActorRecord().Stale: // the actor's calls were refused after a restore, so even a success may be partial
 		a.Reason = ReasonPreempt
 		return accepted(one(JobPreempted, now, a))
-	case c.blamesMessage(j) && !c.snoozes(j):
-		return accepted(j.rejectMessage(a, now))
 	case c.snoozes(j) && j.ActorRecord().WakeAfter != nil:
 		return accepted(j.sleep(a, now))
 	case c.snoozes(j):

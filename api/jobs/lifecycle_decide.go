@@ -32,7 +32,7 @@ func (j *Job) Decide(cmd JobCommand, now time.Time) (Decision, error) {
 	case len(d.Events) == 0:
 	case j.Serving():
 		d.Events = endRunner(d.Events)
-	case j.Spec.Persistent:
+	case j.Spec.Persistent, j.Persists() && !j.endsActor(cmd, d.Events):
 		d.Events = j.holdActor(d.Events)
 	}
 	if _, settles := cmd.(SettleFailure); j.limitsFailures() && len(d.Events) > 0 && !settles {

@@ -25,7 +25,7 @@ func (c Hold) decide(j *Job, now time.Time) (Decision, error) {
 type Unhold struct{ Operation, Principal string }
 
 func (c Unhold) decide(j *Job, now time.Time) (Decision, error) {
-	stalled := j.Spec.Persistent && (j.State == Retrying || j.State == Pending && len(j.Excluded) > 0)
+	stalled := (j.Spec.Persistent || j.ActorHeld()) && (j.State == Retrying || j.State == Pending && len(j.Excluded) > 0)
 	if err := j.checkUnfinished(); err != nil || !j.Held && !stalled {
 		return Decision{Repeat: true}, err
 	}

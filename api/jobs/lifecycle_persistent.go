@@ -10,6 +10,19 @@ import (
 	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
 
+// Persists reports whether j is a persistent actor, which is held instead of failing. An actor that loads or saves a state
+// becomes one, unless it must not run twice.
+func (j *Job) Persists() bool {
+	return j.Spec.Persistent || j.Actor != nil && j.Actor.Stateful && !j.Spec.Retry.NoRetry
+}
+
+// endsActor reports whether an actor that is persistent only because of its state has asked to fail, by an error that is
+// not retried or by a queue timeout.
+func (j *Job) endsActor(cmd JobCommand, events []JobEvent) bool {
+	c, completes := cmd.(Complete)
+	return completes && (c.Permanent || !j.Spec.Retry.retryable(c.ExitCode)) || events[len(events)-1].Attrs.Reason == ReasonQueueTimeout
+}
+
 // ActorHeld reports whether j is a persistent actor that has had its last allowed failure, and has made no progress
 // since. Unlike a job with Held set, it keeps retrying.
 func (j *Job) ActorHeld() bool { return j.Actor != nil && j.Actor.HeldSince != nil }
@@ -103,8 +116,8 @@ func (c SkipMail) decide(j *Job, now time.Time) (Decision, error) {
 	switch err := j.checkUnfinished(); {
 	case err != nil:
 		return Decision{}, err
-	case !j.Spec.Persistent:
-		return Decision{}, core.Errorf(core.CodeInvalid, "job %s is not a persistent actor, so its messages cannot be skipped", j.ID)
+	case !j.Persists():
+		return Decision{}, core.Errorf(core.CodeInvalid, "job %s is not an actor with a state, so its messages cannot be skipped", j.ID)
 	case c.Number > 0 && c.Number == a.LastRejected:
 		return Decision{Repeat: true}, nil
 	case c.Number <= max(a.Through, j.Mail().Done) || c.Number > j.Mail().Last || a.Gaps.Next(c.Number-1) != c.Number:

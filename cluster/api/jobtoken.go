@@ -77,10 +77,8 @@ func (s *Server) inReach(ctx context.Context, id entropy.JobID, may scope) error
 		return err
 	}
 	what := "is not a descendant of"
-	if may&relatives != 0 && caller.Spec.Persistent {
+	if may&relatives != 0 {
 		what = "is not an actor with the owner and tenant of"
-	} else if may&relatives != 0 {
-		what = "is not in the tree of"
 	} else if may&byJobToken == itself {
 		what = "is not"
 	}
@@ -100,9 +98,9 @@ func (s *Server) actingFor(ctx context.Context, caller, j *entropy.Job) *entropy
 	return root
 }
 
-// isPeer reports whether the caller is persistent, and j is an actor with the same owner and tenant.
+// isPeer reports whether j is an actor with the caller's owner and tenant.
 func (s *Server) isPeer(ctx context.Context, caller, j *entropy.Job) bool {
-	if !caller.Spec.Persistent || !j.Spec.Actor || j.TenantName() != caller.TenantName() || j.Principal != caller.Principal {
+	if !j.Spec.Actor || j.TenantName() != caller.TenantName() || j.Principal != caller.Principal {
 		return false
 	}
 	owner, _ := s.conf.Auth.User(caller.Principal)

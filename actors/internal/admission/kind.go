@@ -137,8 +137,12 @@ func (g *Gate) ownerOfActor(actor *entropy.Job) (core.Principal, error) {
 }
 
 // Requester returns who requests the actions of a named actor. That is its owner, who therefore cannot approve them. An actor
-// has no owner if a program has defined it inside the control plane's process.
-func (g *Gate) Requester(actor *entropy.Job) (core.Principal, error) {
+// has no owner if a program has defined it inside the control plane's process. k is nil if its kind was deleted.
+func (g *Gate) Requester(actor *entropy.Job, k *jobs.ActorKind) (core.Principal, error) {
+	if k == nil || strings.HasPrefix(k.DefinedBy, string(core.RoleJob)+":") { // any job's token could gain its owner's rights that way
+		return core.Principal{}, entropy.Errorf(entropy.CodeForbidden,
+			"permission denied: kind %s was defined by a job or was deleted, so it cannot request actions; define it yourself", actor.Spec.Named.Kind)
+	}
 	who, err := g.ownerOfActor(actor)
 	switch role, name, _ := strings.Cut(actor.Principal, ":"); {
 	case err != nil || who.Role == core.RolePerson:

@@ -125,8 +125,6 @@ func (r *Request) inherit(sub *entropy.Submission) error {
 	case rights.Tenant(spec) != parent.TenantName():
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: the children of job %s belong to its tenant %s, not %.64s",
 			parent.ID, parent.TenantName(), spec.Tenant)
-	case spec.Persistent && !parent.Spec.Persistent: // its token would reach actors outside the tree
-		return entropy.Errorf(entropy.CodeForbidden, "permission denied: job %s is not persistent, so its children cannot be", parent.ID)
 	case spec.Console != nil && r.who.Role == core.RoleJob:
 		return entropy.Errorf(entropy.CodeForbidden,
 			"permission denied: the token of job %s cannot attach to a job, as entropy run does; submit the job and wait for it", parent.ID)

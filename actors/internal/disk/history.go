@@ -50,7 +50,7 @@ func (s Manager) ChargeHistory(ctx context.Context, id entropy.JobID, bytes int)
 	if entropy.ErrorCode(err) != entropy.CodeTooLarge {
 		return err
 	}
-	if j, unread := s.cfg.Jobs.Journal.Job(ctx, id); unread != nil || !j.Spec.Persistent {
+	if j, unread := s.cfg.Jobs.Journal.Job(ctx, id); unread != nil || !j.Persists() {
 		wait := *entropy.AsError(err) // a failure could end the actor, so make the client repeat the call
 		wait.Code = entropy.CodeOverloaded
 		return &wait

@@ -81,9 +81,6 @@ func (s *Service) resolve(ctx context.Context, from *entropy.Job, tenant string,
 	}
 	a = address{cmp.Or(tenant, who.Within(), jobs.DefaultTenant), to}
 	err = cmp.Or(a.validate(), core.ValidateID("tenant", a.tenant), rights.CheckOwner(who, &entropy.JobSpec{Tenant: a.tenant}))
-	if err == nil && from != nil && !from.Spec.Persistent && !strings.HasPrefix(string(from.Root()), a.stem()) {
-		err = entropy.Errorf(entropy.CodeForbidden, "permission denied: job %s was submitted without --persistent, so it can send only within its tree", from.ID)
-	}
 	return from, a, err
 }
 

@@ -59,7 +59,7 @@ func (r *round) requestAction(ctx context.Context, d *turnbox.Delivery) (*jobs.C
 }
 
 func (r *round) submitAction(ctx context.Context, d *turnbox.Delivery) error {
-	owner, err := r.cfg.Requester(r.from)
+	owner, err := r.cfg.Requester(r.from, r.cfg.Kinds.Of(r.from))
 	if err != nil {
 		return err
 	}

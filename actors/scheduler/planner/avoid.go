@@ -1,7 +1,6 @@
 package planner
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -19,8 +18,6 @@ const (
 	RetryWait = 30 * time.Second
 	// LongestWait is the longest that a job waits for a preferred worker that is busy.
 	LongestWait = 6 * time.Hour
-	// secondWorkerWait replaces RetryWait for an attempt whose failure would reject a message; see needsSecondWorker.
-	secondWorkerWait = 10 * time.Minute
 )
 
 // These codes explain why a job is kept away from a worker that has room for it.
@@ -106,16 +103,8 @@ func (n *node) holds(g *group) bool {
 	return false
 }
 
-// needsSecondWorker reports whether a stateful actor has one attempt left, and has failed on only one worker. Another
-// failure would reject a message or end the actor, although that worker may be at fault. A persistent actor risks
-// neither, because it is held and keeps retrying.
-func needsSecondWorker(j *entropy.Job) bool {
-	return j.ActorRecord().Stateful && !j.Spec.Persistent &&
-		j.Failures+1 >= cmp.Or(j.Spec.Retry.MaxAttempts, jobs.DefaultMaxAttempts) && len(j.FailedOn()) == 1
-}
-
 // prefersOther reports whether the retry e, having failed on worker n, should keep waiting for another worker. It
-// waits for RetryWait, or for secondWorkerWait if needsSecondWorker is true for it. It waits up to LongestWait only if
+// waits for RetryWait. It waits up to LongestWait only if
 // similar jobs keep failing on n while another worker is running jobs of the same name or array.
 func (p *Planner) prefersOther(n *node, e entry) bool {
 	g := e.group
@@ -125,12 +114,6 @@ func (p *Planner) prefersOther(n *node, e entry) bool {
 	waited := p.now - e.since
 	if g.nodes != nil {
 		return p.prefersOtherHosts(e, waited)
-	}
-	if g.patient && waited < secondWorkerWait.Seconds() {
-		return slices.ContainsFunc(p.nodes, func(o *node) bool { // wait even for a worker that is drained, unfit or restarting
-			present := o.worker.State == jobs.WorkerAlive || p.now-o.absent < secondWorkerWait.Seconds()
-			return o != n && present && o.able.has(g.index) && o.suspicion(g) == nil
-		})
 	}
 	b := n.suspicion(g)
 	suspect := b != nil && !n.bypasses(b, g) && e.work != "" && waited < LongestWait.Seconds()
@@ -217,11 +200,6 @@ func (x *explainer) withheld(n *node) bool {
 		x.add(code, resume, "worker %s has room but is slow, so a faster worker will finish it sooner: %s",
 			w.ID, w.Restricted(jobs.RestrictSlow, x.g.tenant.name).Reason)
 	default:
-		if x.g.patient {
-			x.add(code, "", "it has failed only on worker %s, so its last attempt waits up to %.0f minutes for another worker, "+
-				"because one more failure would reject a message or end the actor", w.ID, secondWorkerWait.Minutes())
-			break
-		}
 		x.add(code, "", "it failed or was refused on worker %s and waits a limited time for another worker", w.ID)
 	}
 	return true

@@ -127,30 +127,6 @@ func TestExplainsHowLongABrakeHoldsARetry(t *testing.T) {
 	y.gets("a", true, "after the wait")
 }
 
-func TestAnActorTriesASecondWorkerBeforeItRejectsAMessage(t *testing.T) {
-	for name, c := range map[string]struct {
-		second entropy.WorkerID // where the second attempt fails
-		waited time.Duration
-		runs   bool
-	}{
-		"one worker": {"a", 9 * time.Minute, false}, "at the limit": {"a", 10 * time.Minute, true}, "two workers": {"b", planner.RetryWait, true},
-	} {
-		y := newYard(t, "a", "b", "busy")
-		y.submit(1, entropy.JobSpec{})
-		y.claim("busy")
-		y.submit(1, entropy.JobSpec{Actor: true})
-		id := y.claim("a")
-		y.do(y.jobs[id], jobs.ReadMail{AssignmentID: y.jobs[id].Lease.AssignmentID, State: true})
-		y.fail(id)
-		y.now = y.now.Add(planner.RetryWait)
-		y.gets(c.second, true, name+", the second attempt")
-		y.fail(id)
-		y.now = y.now.Add(c.waited)
-		y.gets("a", c.runs, name)
-		y.gets("b", !c.runs, name)
-	}
-}
-
 // failTwice submits a job that fails twice on worker a. An actor loads its state first.
 func (y *yard) failTwice(s entropy.JobSpec) {
 	y.submit(1, s)
@@ -188,20 +164,17 @@ func (y *yard) quarantine(id entropy.WorkerID) {
 
 func TestHowLongALastAttemptWaitsBesideItsIdleWorker(t *testing.T) {
 	for second, c := range map[string]struct {
-		prepare          func(*yard)
-		usual, rejecting time.Duration
+		prepare func(*yard)
+		wait    time.Duration
 	}{
-		"busy":        {func(y *yard) { y.submit(1, entropy.JobSpec{}); y.claim("b") }, planner.RetryWait, 10 * time.Minute},
-		"drained":     {func(y *yard) { y.drain("b") }, 0, 10 * time.Minute},
-		"quarantined": {func(y *yard) { y.quarantine("b") }, 0, 0},
-		"long gone":   {func(y *yard) { y.lose("b"); y.now = y.now.Add(time.Hour) }, 0, 0},
+		"busy":        {func(y *yard) { y.submit(1, entropy.JobSpec{}); y.claim("b") }, planner.RetryWait},
+		"drained":     {func(y *yard) { y.drain("b") }, 0},
+		"quarantined": {func(y *yard) { y.quarantine("b") }, 0},
+		"long gone":   {func(y *yard) { y.lose("b"); y.now = y.now.Add(time.Hour) }, 0},
 	} {
 		for kind, spec := range map[string]entropy.JobSpec{"job": {}, "actor": {Actor: true}, "persistent actor": {Actor: true, Persistent: true}} {
 			t.Run(second+"/"+kind, func(t *testing.T) {
-				y, wait := newYard(t, "a", "b"), c.usual
-				if kind == "actor" {
-					wait = c.rejecting
-				}
+				y, wait := newYard(t, "a", "b"), c.wait
 				c.prepare(y)
 				y.failTwice(spec)
 				if end := y.now.Add(wait); wait > 0 {
@@ -213,25 +186,6 @@ func TestHowLongALastAttemptWaitsBesideItsIdleWorker(t *testing.T) {
 			})
 		}
 	}
-}
-
-func TestAnActorWaitsForADrainedSecondWorker(t *testing.T) {
-	y := newYard(t, "a")
-	y.drain("b")
-	y.failTwice(entropy.JobSpec{Actor: true})
-	y.now = y.now.Add(time.Minute)
-	y.suspect("elsewhere")
-	y.gets("a", false, "after failures on a third worker have regrouped the queue")
-	if hurdles, _ := y.Explain("j000", y.now); hurdles[len(hurdles)-1].Fix != "entropy worker resume b" {
-		t.Errorf("explained as %v", hurdles)
-	}
-	y.lose("b")
-	y.now = y.now.Add(8 * time.Minute)
-	y.gets("a", false, "while the other worker may be restarting")
-	y.drain("b")
-	y.quarantine("a")
-	y.now = y.now.Add(time.Hour)
-	y.gets("a", false, "once its own worker is known to be broken")
 }
 
 func TestExplainNamesADrainedWorkerBesideAQuarantinedOne(t *testing.T) {

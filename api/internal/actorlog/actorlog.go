@@ -27,7 +27,7 @@ type ActorRecord struct {
 	Read     uint64 `json:"read,omitempty"`     // number of the last message that this attempt has confirmed reading
 	Replied  uint64 `json:"replied,omitempty"`  // the highest message number that has a reply
 	Handling uint64 `json:"handling,omitempty"` // the message being handled, until the attempt asks for more; tracked only after a failure
-	Strikes  int    `json:"strikes,omitempty"`  // messages rejected since the last progress
+	Strikes  int    `json:"strikes,omitempty"`  // messages rejected since the last progress; a replay must reproduce it in stored records
 	Rejected int    `json:"rejected,omitempty"` // messages that the actor could not handle and that are no longer delivered
 	Unread   int    `json:"unread,omitempty"`   // messages not yet received when the actor finished
 
@@ -79,7 +79,7 @@ type ActorAttrs struct {
 	Unclaimed int          `json:"unclaimed,omitempty"`
 
 	Stateful bool    `json:"stateful,omitempty"` // messages_read
-	Handling *uint64 `json:"handling,omitempty"` // messages_read, or a message rejected after repeated failures; nil means unchanged
+	Handling *uint64 `json:"handling,omitempty"` // messages_read, or a skipped message; nil means unchanged
 	Unread   int     `json:"unread,omitempty"`   // the job's final event
 
 	Awaited []string `json:"awaited,omitempty"` // failed, canceled: a named actor's children whose ends it has not received

@@ -242,7 +242,7 @@ func (m *Monitor) ended(a *attempt, j *entropy.Job, now time.Time) {
 // hasPeers reports whether an attempt can be used to compare its worker with others. It cannot if the job is bound to
 // that worker, or is a persistent actor: after a bad deploy, many of those fail again and again on any worker.
 func hasPeers(j *entropy.Job, t *entropy.Attempt) bool {
-	return len(t.Members) == 0 && j.Spec.Require[jobs.LabelWorker] == "" && !j.Spec.Persistent
+	return len(t.Members) == 0 && j.Spec.Require[jobs.LabelWorker] == "" && !j.Persists()
 }
 
 // Worker records a worker's new state. The caller must not modify w afterward.
