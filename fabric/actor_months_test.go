@@ -151,7 +151,11 @@ func TestSteadyAsksDoNotGrowTheJournal(t *testing.T) {
 		// These have a row for each start, for each day's usage, and for each value that a job of the actors' block ever had.
 		exempt := []string{"start", "usage", "job_block"}
 		for table, n := range rowsLater {
-			if !slices.Contains(exempt, table) && n > rows[table]+rows[table]/20+10 { // a row for each day would exceed the margin
+			margin := rows[table]/20 + 10 // a row for each day would exceed it
+			if table == "batch_seal" {    // how many commits share a batch varies; without pruning, the rows would double
+				margin = rows[table] * 2 / 3
+			}
+			if !slices.Contains(exempt, table) && n > rows[table]+margin {
 				l.t.Errorf("the table %s grew from %d to %d rows", table, rows[table], n)
 			}
 		}
