@@ -64,13 +64,13 @@ func TestHarnessTreeMutants(t *testing.T) {
 	for m, want := range map[mutant]string{MailReordered: mailKept, LinksForgotten: cancelDescend} {
 		t.Run(string(m), func(t *testing.T) {
 			t.Parallel()
-			for i := range 200 {
+			for i := range 1000 { // about one history in fifty catches it, and a seed does not decide which
 				if r := watched(t, options{seed: *seed + uint64(i), trees: true, mutant: m}); r.broken != nil && r.broken.invariant == want {
 					t.Logf("history %d: %v", i+1, r.broken)
 					return
 				}
 			}
-			t.Errorf("%s did not catch it in 200 histories", want)
+			t.Errorf("%s did not catch it in 1,000 histories", want)
 		})
 	}
 }

@@ -46,8 +46,8 @@ func TestJobPropertiesSeeded(t *testing.T) {
 		r.replay(t)
 	}
 	for _, typ := range jobs.JobEventTypes {
-		named := typ == jobs.JobTurnsCommitted || typ == jobs.JobEffectsDelivered // no JobCommand produces these
-		if seen[typ] < 5 && !named && typ != jobs.JobMemberEnded {                // TestMembersProperties covers JobMemberEnded
+		named := typ == jobs.JobTurnsCommitted || typ == jobs.JobEffectsDelivered || typ == jobs.JobParked // only named actors have these
+		if seen[typ] < 5 && !named && typ != jobs.JobMemberEnded {                                         // TestMembersProperties covers JobMemberEnded
 			t.Errorf("%s happened %d times in 1,100 lives", typ, seen[typ])
 		}
 	}
