@@ -380,8 +380,8 @@ type Here = jobs.Here
 //		Git string
 //
 //		Actor bool // the job gets a token and a mailbox, and its children end when it does
-//		// Persistent makes an actor outlive its failures, as one with a state does: it is held instead of failing, and keeps its state, mailbox and
-//		// children. It may also send to its owner's other actors in the tenant. It implies Actor.
+//		// Persistent makes an actor outlive its failures, even without a state: it is held instead of failing, and keeps its
+//		// mailbox and children. It implies Actor.
 //		Persistent bool
 //		// Named is the address of an actor that runs in turns. Only the control plane sets it, along with Actor and Persistent.
 //		Named *jobs.ActorName

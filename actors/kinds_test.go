@@ -137,7 +137,7 @@ func TestKindDefinedByAnActorIsLimitedLikeItsChildren(t *testing.T) {
 		l.expect("priority", send(ann, "audit", entropy.JobSpec{Priority: 1}))
 		l.expect("secret", send(ann, "audit", entropy.JobSpec{Secrets: map[string]string{"KEY": "key"}}))
 		l.expect("tenant", send(ann, "audit", entropy.JobSpec{Tenant: "red"}))
-		l.expect("", send(l.submit(entropy.JobSpec{Actor: true}), "ledger", entropy.JobSpec{}))
+		l.expect("--persistent", send(l.submit(entropy.JobSpec{Actor: true}), "audit", entropy.JobSpec{}))
 		l.expect("", cmp.Or(send(ann, "audit", entropy.JobSpec{}), send(ann, "account", entropy.JobSpec{})))
 		if l.job(l.account("x")).Spec.Handler != "" {
 			l.t.Error("a message redefined a kind")

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/actions"
@@ -74,14 +75,28 @@ func TestCanceledActorCancelsItsActions(t *testing.T) {
 
 func TestKindDefinedByAJobRequestsNoActions(t *testing.T) {
 	inTurnLab(t, 4, func(l *turnLab) {
-		l.submit(entropy.JobSpec{Actor: true})
+		l.submit(entropy.JobSpec{Persistent: true})
 		token := tokenOf(l.w.run())
-		_, err := l.sys.SendNamed(token, jobs.NamedMessage{To: jobs.ActorName{Kind: "own", Name: "a"}, Body: []byte("1"), Define: &entropy.JobSpec{Command: []string{"true"}}})
+		own := jobs.ActorName{Kind: "own", Name: "a"}
+		r, err := l.sys.SendNamed(token, jobs.NamedMessage{To: own, Body: []byte("1"), Define: &entropy.JobSpec{Command: []string{"true"}}})
 		l.wantCode(err, "")
 		l.handle("a", oneTurn(1, request("asked", needsApproval)))
 		if end := l.borrow()[0].Messages[0].Ended; !strings.Contains(end.Message, "was defined by a job") {
 			t.Errorf("the action ended as %+v", end)
 		}
+
+		// The owner's definition gives no rights to a turn of the job's program that is still running.
+		l.wantCode(l.sys.SkipMessage(context.Background(), r.JobID, 2), "")
+		_, err = l.sys.SendNamed(context.Background(), jobs.NamedMessage{To: own, Body: []byte("2")})
+		l.wantCode(err, "")
+		loan := l.borrow()[0]
+		l.pass(time.Second)
+		l.wantCode(l.sys.DefineKind(context.Background(), "own", entropy.JobSpec{Command: []string{"true"}}), "")
+		l.wantCode(l.commit(loan, oneTurn(3, request("late", needsApproval))), "")
+		_, err = l.sys.Action(context.Background(), "late")
+		l.wantCode(err, entropy.CodeNotFound)
+		l.handle("a", oneTurn(3, request("allowed", needsApproval)))
+		l.wantAction("allowed", actions.ActionAwaiting)
 	})
 }
 

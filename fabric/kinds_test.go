@@ -182,7 +182,7 @@ func TestTokenReachesItsOwnersActors(t *testing.T) {
 		}
 		child := entropy.Submission{Spec: entropy.JobSpec{Command: spec.Command, Persistent: true}, Hold: true}
 		results, err := actor.Submit(ctx, []entropy.Submission{child})
-		if err != nil || results[0].Err() != nil {
+		if (err == nil && results[0].Err() == nil) != spec.Persistent {
 			t.Errorf("persistent=%t, a persistent child: %v, %v", spec.Persistent, results, err)
 		}
 		if _, err := l.send(actor, "ann"); err != nil {

@@ -15,8 +15,8 @@ import (
 // the worker. They are canceled if the actor is canceled or fails. Children do not inherit the option.
 func Actor() Option { return func(r *request) { r.Spec.Actor = true } }
 
-// Persistent makes a job an [Actor] that is held instead of failing, as any actor is once it calls [Load] or [Save]. It keeps
-// its state, mailbox and children, raises an alarm, and retries at growing intervals, even after an error from [Permanent].
+// Persistent makes a job an [Actor] that is held instead of failing. It keeps its state, mailbox and children, raises an
+// alarm, and retries at growing intervals. Any actor is held once it calls [Load] or [Save], except after an error from [Permanent].
 func Persistent() Option { return func(r *request) { r.Spec.Actor, r.Spec.Persistent = true, true } }
 
 // Key sets a message's idempotency key. Without one, the sender's next attempt sends a duplicate.

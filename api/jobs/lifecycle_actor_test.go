@@ -25,15 +25,17 @@ func TestActorWithStateIsHeld(t *testing.T) {
 	for name, c := range map[string]struct {
 		retry               RetryPolicy
 		stateful, permanent bool
+		handler             string
 		held                bool
 	}{
 		"with a state":       {stateful: true, held: true},
 		"without a state":    {},
-		"a permanent error":  {stateful: true, permanent: true},
+		"a permanent error":  {stateful: true, permanent: true, handler: "h"},
+		"a missing image":    {stateful: true, permanent: true, held: true},
 		"a final exit code":  {stateful: true, retry: RetryPolicy{NonRetryable: []int{1}}},
 		"must not run twice": {stateful: true, retry: RetryPolicy{NoRetry: true}},
 	} {
-		p := newPatient(t, JobSpec{Actor: true, Retry: c.retry})
+		p := newPatient(t, JobSpec{Actor: true, Retry: c.retry, Handler: c.handler})
 		p.must(PutMail{Body: []byte("1")})
 		for !p.State.Terminal() && p.Attempt < 20 {
 			id := p.start()

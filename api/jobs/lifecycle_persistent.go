@@ -16,11 +16,12 @@ func (j *Job) Persists() bool {
 	return j.Spec.Persistent || j.Actor != nil && j.Actor.Stateful && !j.Spec.Retry.NoRetry
 }
 
-// endsActor reports whether an actor that is persistent only because of its state has asked to fail, by an error that is
-// not retried or by a queue timeout.
+// endsActor reports whether an actor that is persistent only because of its state has asked to fail: by its handler's
+// permanent error, a listed exit code or a queue timeout. A worker also calls a missing image permanent, which may pass.
 func (j *Job) endsActor(cmd JobCommand, events []JobEvent) bool {
 	c, completes := cmd.(Complete)
-	return completes && (c.Permanent || !j.Spec.Retry.retryable(c.ExitCode)) || events[len(events)-1].Attrs.Reason == ReasonQueueTimeout
+	refuses := c.Permanent && c.Reason == ReasonExit && j.Spec.Handler != ""
+	return completes && (refuses || !j.Spec.Retry.retryable(c.ExitCode)) || events[len(events)-1].Attrs.Reason == ReasonQueueTimeout
 }
 
 // ActorHeld reports whether j is a persistent actor that has had its last allowed failure, and has made no progress
@@ -117,7 +118,7 @@ func (c SkipMail) decide(j *Job, now time.Time) (Decision, error) {
 	case err != nil:
 		return Decision{}, err
 	case !j.Persists():
-		return Decision{}, core.Errorf(core.CodeInvalid, "job %s is not an actor with a state, so its messages cannot be skipped", j.ID)
+		return Decision{}, core.Errorf(core.CodeInvalid, "job %s has no saved state, or has --no-retry, so its messages cannot be skipped", j.ID)
 	case c.Number > 0 && c.Number == a.LastRejected:
 		return Decision{Repeat: true}, nil
 	case c.Number <= max(a.Through, j.Mail().Done) || c.Number > j.Mail().Last || a.Gaps.Next(c.Number-1) != c.Number:

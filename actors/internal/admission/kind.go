@@ -16,6 +16,10 @@ import (
 // A job's definition is limited like its children.
 func (g *Gate) AdmitKind(ctx context.Context, from *entropy.Job, name string, spec entropy.JobSpec) (_ *jobs.ActorKind, err error) {
 	r := g.request(core.PrincipalFrom(ctx))
+	if from != nil && !from.Spec.Persistent { // the kind's actors would outlive the job's token
+		return nil, entropy.Errorf(entropy.CodeForbidden, "permission denied: job %s was submitted without --persistent, so it cannot define the kind %.64s", from.ID, name).
+			WithHint("define the kind first")
+	}
 	if from != nil {
 		sender := *from
 		sender.CancelRequested = false // a canceled actor's outbox is still delivered
@@ -136,12 +140,20 @@ func (g *Gate) ownerOfActor(actor *entropy.Job) (core.Principal, error) {
 	return who, nil
 }
 
-// Requester returns who requests the actions of a named actor. That is its owner, who therefore cannot approve them. An actor
-// has no owner if a program has defined it inside the control plane's process. k is nil if its kind was deleted.
-func (g *Gate) Requester(actor *entropy.Job, k *jobs.ActorKind) (core.Principal, error) {
-	if k == nil || strings.HasPrefix(k.DefinedBy, string(core.RoleJob)+":") { // any job's token could gain its owner's rights that way
+// DefinedByJob reports whether a job has made a kind's latest definition, by sending to it.
+func DefinedByJob(k *jobs.ActorKind) bool {
+	return strings.HasPrefix(k.DefinedBy, string(core.RoleJob)+":")
+}
+
+// Requester returns who requests the actions that a named actor has committed at a time. That is its owner, who therefore cannot
+// approve them. An actor has no owner if a program has defined it inside the control plane's process. k is nil if its kind was deleted.
+func (g *Gate) Requester(actor *entropy.Job, k *jobs.ActorKind, committed time.Time) (core.Principal, error) {
+	switch kind := actor.Spec.Named.Kind; {
+	case k == nil || committed.Before(k.OwnedSince):
+		return core.Principal{}, entropy.Errorf(entropy.CodeForbidden, "permission denied: kind %s was deleted or taken over since the turn", kind)
+	case DefinedByJob(k): // a job's token would gain its owner's rights
 		return core.Principal{}, entropy.Errorf(entropy.CodeForbidden,
-			"permission denied: kind %s was defined by a job or was deleted, so it cannot request actions; define it yourself", actor.Spec.Named.Kind)
+			"permission denied: kind %s was defined by a job, so it cannot request actions; define it yourself", kind)
 	}
 	who, err := g.ownerOfActor(actor)
 	switch role, name, _ := strings.Cut(actor.Principal, ":"); {

@@ -125,6 +125,8 @@ func (r *Request) inherit(sub *entropy.Submission) error {
 	case rights.Tenant(spec) != parent.TenantName():
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: the children of job %s belong to its tenant %s, not %.64s",
 			parent.ID, parent.TenantName(), spec.Tenant)
+	case spec.Persistent && !parent.Spec.Persistent: // it could define kinds
+		return entropy.Errorf(entropy.CodeForbidden, "permission denied: job %s was submitted without --persistent, so its children cannot have it", parent.ID)
 	case spec.Console != nil && r.who.Role == core.RoleJob:
 		return entropy.Errorf(entropy.CodeForbidden,
 			"permission denied: the token of job %s cannot attach to a job, as entropy run does; submit the job and wait for it", parent.ID)

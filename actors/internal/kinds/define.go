@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/admission"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/api/core"
@@ -41,6 +42,9 @@ func (s *Service) DefineKind(ctx context.Context, kind string, spec entropy.JobS
 		}
 		if !takeover {
 			next.Owner, next.OwnedSince = old.Owner, old.OwnedSince
+		}
+		if admission.DefinedByJob(old) { // the owner takes it over from the job, whose program must not get the right to request actions
+			next.OwnedSince = time.Time{}
 		}
 	}
 	if err = s.deploy(ctx, e); err == nil { // an interrupted takeover must reach all actors first

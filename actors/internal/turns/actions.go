@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/turnbox"
@@ -42,7 +43,7 @@ func (r *round) action(ctx context.Context, id entropy.JobID) (*actions.Action, 
 }
 
 // requestAction is like startChild, for an action.
-func (r *round) requestAction(ctx context.Context, d *turnbox.Delivery) (*jobs.ChildEnd, error) {
+func (r *round) requestAction(ctx context.Context, d *turnbox.Delivery, committed time.Time) (*jobs.ChildEnd, error) {
 	a, err := r.action(ctx, d.Start)
 	switch {
 	case err != nil || r.from.EndsDescendants():
@@ -52,14 +53,14 @@ func (r *round) requestAction(ctx context.Context, d *turnbox.Delivery) (*jobs.C
 	case a != nil: // the actor has finished
 		return nil, nil
 	}
-	if err = r.submitAction(ctx, d); !refused(err) {
+	if err = r.submitAction(ctx, d, committed); !refused(err) {
 		return nil, err
 	}
 	return &jobs.ChildEnd{ID: d.Start, State: entropy.Failed, Message: entropy.AsError(err).Message}, nil
 }
 
-func (r *round) submitAction(ctx context.Context, d *turnbox.Delivery) error {
-	owner, err := r.cfg.Requester(r.from, r.cfg.Kinds.Of(r.from))
+func (r *round) submitAction(ctx context.Context, d *turnbox.Delivery, committed time.Time) error {
+	owner, err := r.cfg.Requester(r.from, r.cfg.Kinds.Of(r.from), committed)
 	if err != nil {
 		return err
 	}

@@ -116,7 +116,7 @@ func (r *round) deliver(ctx context.Context, e *turnlog.Effect) (*jobs.ChildEnd,
 	case err != nil:
 		return nil, err
 	case d.Action != nil:
-		return r.requestAction(ctx, &d)
+		return r.requestAction(ctx, &d, commit.TS)
 	case d.Start != "":
 		return r.startChild(ctx, &d)
 	case d.Cancel != "":

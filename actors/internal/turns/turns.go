@@ -43,7 +43,7 @@ type Config struct {
 	Room      func(ctx context.Context, n int) error // fails if n bytes would take the space of the jobs' own records
 	Start     func(ctx context.Context, parent *entropy.Job, child entropy.Submission) error
 	Actions   Actions
-	Requester func(actor *entropy.Job, k *jobs.ActorKind) (core.Principal, error) // of its actions
+	Requester func(actor *entropy.Job, k *jobs.ActorKind, committed time.Time) (core.Principal, error) // of its actions
 	Worker    func(entropy.WorkerID) (entropy.WorkerInfo, bool)
 	Phase     func(*jobs.Lease) jobs.Phase
 	Rivals    func(context.Context) (map[entropy.JobID]lender.Rival, error)
