@@ -169,7 +169,7 @@ func TestTokenReachesItsOwnersActors(t *testing.T) {
 	for _, user := range []string{"owner", "colleague", "stranger"} {
 		l.add(user, entropy.Submission{ID: entropy.JobID(user), Spec: spec, Hold: true})
 	}
-	for _, spec.Persistent = range []bool{false, true} {
+	for _, spec.Persistent = range []bool{true, false} {
 		l.add("owner", entropy.Submission{Spec: spec})
 		_, actor := l.startActor()
 		for _, to := range []entropy.JobID{"owner", "colleague", "stranger"} {
@@ -184,6 +184,9 @@ func TestTokenReachesItsOwnersActors(t *testing.T) {
 		results, err := actor.Submit(ctx, []entropy.Submission{child})
 		if (err == nil && results[0].Err() == nil) != spec.Persistent {
 			t.Errorf("persistent=%t, a persistent child: %v, %v", spec.Persistent, results, err)
+		}
+		if spec.Persistent { // a send starts a runner, which startActor would take for the next actor
+			continue
 		}
 		if _, err := l.send(actor, "ann"); err != nil {
 			t.Errorf("persistent=%t, to a kind: %v", spec.Persistent, err)

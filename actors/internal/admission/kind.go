@@ -17,8 +17,8 @@ import (
 func (g *Gate) AdmitKind(ctx context.Context, from *entropy.Job, name string, spec entropy.JobSpec) (_ *jobs.ActorKind, err error) {
 	r := g.request(core.PrincipalFrom(ctx))
 	if from != nil && !from.Spec.Persistent { // the kind's actors would outlive the job's token
-		return nil, entropy.Errorf(entropy.CodeForbidden, "permission denied: job %s was submitted without --persistent, so it cannot define the kind %.64s", from.ID, name).
-			WithHint("define the kind first")
+		return nil, entropy.Errorf(entropy.CodeForbidden,
+			"permission denied: job %s was submitted without --persistent, so it cannot define the kind %.64s", from.ID, name).WithHint("define the kind first")
 	}
 	if from != nil {
 		sender := *from
