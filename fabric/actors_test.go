@@ -106,6 +106,9 @@ func TestJobToken(t *testing.T) {
 		if !rejected(l.askWith("", method, path, "{}")) || slices.Contains(openToJobs, route) {
 			continue
 		}
+		if route == "POST /v1/jobs/{id}/messages" { // it may send to its owner's other actors
+			continue
+		}
 		status, body := l.askWith(token, method, path, "{}")
 		if hidden := status == http.StatusNotFound && strings.HasPrefix(path, "/v1/jobs/"); !hidden && !rejected(status, body) && status != http.StatusForbidden {
 			t.Errorf("%s: %d %.200s", route, status, body)
