@@ -2,6 +2,7 @@ package actors
 
 import (
 	"context"
+	"io"
 
 	"github.com/entropy-fabric/entropy/actors/internal/accounts"
 	"github.com/entropy-fabric/entropy/actors/internal/actions"
@@ -85,8 +86,9 @@ func (s *System) newParts() (p parts) {
 	p.turns = turns.New(turns.Config{Jobs: s.jobs, Kinds: p.kinds, Operations: s.ops, Bell: s.bell, Disk: p.disk, Events: s.treeJournal.JobEvents,
 		EachWake: cfg.Journal.EachWake, Room: s.messageRoom, Start: s.startChild, Worker: s.registry.Info, Rivals: s.rivals,
 		Actions: p.actions, Requester: p.gate.Requester,
-		Phase:   func(l *jobs.Lease) jobs.Phase { return s.registry.Told(l.WorkerID, l.AssignmentID).Phase },
-		Explain: s.Explain, Log: p.content.Log, Clock: s.listening.Now, Now: s.clock.Now, Logger: cfg.Logger})
+		OpenContent: func(hash string) (io.ReadCloser, error) { r, _, err := cfg.Store.Open(hash); return r, err },
+		Phase:       func(l *jobs.Lease) jobs.Phase { return s.registry.Told(l.WorkerID, l.AssignmentID).Phase },
+		Explain:     s.Explain, Log: p.content.Log, Clock: s.listening.Now, Now: s.clock.Now, Logger: cfg.Logger})
 	p.turnService = p.turns.Service
 	p.mailService = mail.New(mail.Config{Turns: p.turns, Ends: p.ends, TakenOver: s.cfg.TakenOver, Jobs: s.jobs, Operations: s.ops, Bell: s.bell,
 		Events: s.treeJournal.JobEvents, Disk: p.disk, Room: s.messageRoom, Unfinished: s.trees.unfinished})

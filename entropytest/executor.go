@@ -82,6 +82,9 @@ func (x *executor) carryOut(ctx context.Context, o *actions.ActionOrder) {
 	}
 	verdict, _ := errors.AsType[*job.Verdict](err)
 	r.Error, r.Final = handler.Cut(err.Error()), verdict != nil && verdict.Permanent
+	if coded, ok := errors.AsType[*job.Error](err); ok {
+		r.Kind, r.Result = coded.Code, coded.Details
+	}
 	x.report(ctx, actions.ActionFailedType, &r)
 }
 

@@ -51,7 +51,7 @@ func endOf[Out any](t *Turn, what string) (e End[Out], ok bool) {
 	}
 	end := t.Ended()
 	if e.ID = end.ID; end.State != entropy.Succeeded {
-		e.Err = fmt.Errorf("%s %s: %s", what, end.State, end.Message)
+		e.Err = withCode(fmt.Errorf("%s %s: %s", what, end.State, end.Message), end.Error)
 	} else if len(end.Result) > 0 && json.Unmarshal(end.Result, &e.Out) != nil { // the turn runs again once the program is fixed
 		e.Err = fmt.Errorf("the result of %s is not a %T", what, e.Out)
 		t.check(e.Err)

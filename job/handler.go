@@ -163,7 +163,8 @@ func (v *Verdict) Error() string { return v.Err.Error() }
 // Unwrap returns the wrapped error.
 func (v *Verdict) Unwrap() error { return v.Err }
 
-// Permanent wraps err so that the job fails without a retry.
+// Permanent wraps err so that the job or action fails without a retry, or a turn rejects its message. To give the caller a
+// code and details, wrap an [Error].
 func Permanent(err error) error { return &Verdict{Err: err, Permanent: true} }
 
 // RetryAfter wraps err so that the next attempt waits for d, at most a day. Unlike [Snooze], it counts as a failure.

@@ -168,6 +168,9 @@ func (f *Failed) Error() string {
 	return fmt.Sprintf("job %s %s: %s", f.Job.ID, f.Job.State, why)
 }
 
+// Unwrap returns the [Error] that the job has failed with, or nil.
+func (f *Failed) Unwrap() error { return decodeError(f.Job.Result) }
+
 // Wait waits for a job to end and returns it. The error is a [Failed] if the job did not succeed. Wait retries through
 // restarts of the control plane. If a successful job has lost work, such as killed processes, Wait logs that with [log/slog].
 func Wait(ctx context.Context, h *Handle) (*Job, error) {

@@ -142,7 +142,7 @@ func (l *loan[S, M]) runTurn(t *Turn) (err error) {
 	}
 	reply, err := l.do(t, state, body)
 	if v, ok := errors.AsType[*Verdict](err); ok && v.Permanent && t.checkNoticed() == nil {
-		t.result = jobs.TurnResult{Number: t.message.Number, Reject: cmp.Or(shorten(err), "no reason was given")}
+		t.result = jobs.TurnResult{Number: t.message.Number, Reject: cmp.Or(shorten(err), "no reason was given"), Error: encodeError(err)}
 		fmt.Fprintf(&l.files.stderr, "rejected message %d: %v\n", t.message.Number, err)
 		return nil
 	}

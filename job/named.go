@@ -177,7 +177,7 @@ func (d *delivery) awaitReply(ctx context.Context) error {
 		}
 	}
 	if d.receipt.Rejected != "" {
-		return fmt.Errorf("%s %w: %s", d.message.To, ErrRejected, d.receipt.Rejected)
+		return withCode(fmt.Errorf("%s %w: %s", d.message.To, ErrRejected, d.receipt.Rejected), d.receipt.Error)
 	}
 	return nil
 }

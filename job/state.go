@@ -3,7 +3,6 @@ package job
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 
 	"github.com/entropy-fabric/entropy/api/jobs"
@@ -21,7 +20,7 @@ func Load[T any](ctx context.Context) (state T, err error) {
 	if err != nil || saved.Value == nil {
 		return state, err
 	}
-	if err := json.Unmarshal(saved.Value, &state); err != nil {
+	if err := lossless.Unmarshal(saved.Value, &state); err != nil {
 		return state, fmt.Errorf("the saved state is not a %T: %w", state, err)
 	}
 	return state, nil

@@ -207,7 +207,7 @@ type Job struct {
 	ExitCode  *int            `json:"exit_code,omitempty"` // the command's exit code, or nil if there is none
 	Signal    string          `json:"signal,omitempty"`    // the signal that killed the command, if any
 	Artifacts []Artifact      `json:"artifacts,omitempty"` // the files that the job produced; read them with Service.OpenArtifact
-	Result    json.RawMessage `json:"result,omitempty"`    // what a Go handler or a pool's call returned, at most MaxResult bytes
+	Result    json.RawMessage `json:"result,omitempty"`    // what a Go handler or a pool's call returned, or its last error's code and details
 
 	Checkpoints       []Checkpoint `json:"checkpoints,omitempty"`        // most recent checkpoints, oldest first; cleared on success
 	CheckpointRefused string       `json:"checkpoint_refused,omitempty"` // reason for the first refusal since the last saved checkpoint

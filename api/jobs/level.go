@@ -19,14 +19,15 @@ const LabelHandlersOnly = "entropy.handlers-only"
 // firstLevel is the level of release 0.6.0. A job that needs no more does not require [LabelLevel].
 const firstLevel = 1
 
-// TreeLevel is the first level whose workers save and restore the directory of a batch job as a tree, and that know [StdinPath].
+// TreeLevel is the first level whose workers save and restore the directory of a batch job as a tree, and that know [StdinPath]
+// and Pool.OwnFiles.
 const TreeLevel = 2
 
 // level returns the lowest level of a worker that runs the job correctly. Return [core.Level] here, as a number, for a
 // job that the previous release's worker would run wrongly. The journal stores the result in [Demand], so a higher
 // level for jobs that may already be stored needs a migration.
 func (s *JobSpec) level() int {
-	if stdin, _ := s.SplitStdin(); stdin != nil || s.shipped() {
+	if stdin, _ := s.SplitStdin(); stdin != nil || s.shipped() || s.Pool != nil && s.Pool.OwnFiles {
 		return TreeLevel
 	}
 	return firstLevel

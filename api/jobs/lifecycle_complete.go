@@ -168,6 +168,7 @@ func (c *Complete) accept(j *Job, now time.Time) Decision {
 		}
 		return accepted(one(JobAttemptFailed, now, a))
 	}
+	a.Result = c.Result
 	return accepted(one(JobFailed, now, a))
 }
 
@@ -233,6 +234,7 @@ func (c *Complete) acceptLate(j *Job, now time.Time) Decision {
 	}
 	if !c.snoozes(j) { // a late snooze is no failure; it waits for the normal backoff instead of its own delay
 		if a.Counted = CountFailure; !c.allowsRetry(j) {
+			a.Result = c.Result
 			return accepted(one(JobFailed, now, a))
 		}
 	}

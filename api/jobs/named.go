@@ -31,5 +31,6 @@ type NamedReceipt struct {
 	Number   uint64          `json:"number"`
 	Reply    json.RawMessage `json:"reply,omitempty"`    // nil if there is no reply yet
 	Rejected string          `json:"rejected,omitempty"` // why the message was rejected, if it was
+	Error    json.RawMessage `json:"error,omitempty"`    // see TurnResult
 	Obstacle string          `json:"obstacle,omitempty"` // after a wait in vain: what keeps the actor from replying, if anything does
 }

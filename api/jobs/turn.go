@@ -30,7 +30,8 @@ type ChildEnd struct {
 	ID      core.JobID      `json:"id"`
 	State   State           `json:"state"`
 	Message string          `json:"message,omitempty"` // why it failed or was refused
-	Result  json.RawMessage `json:"result,omitempty"`  // what its handler or executor returned
+	Result  json.RawMessage `json:"result,omitempty"`  // what its handler, function or executor returned
+	Error   json.RawMessage `json:"error,omitempty"`   // as in TurnResult, if it has failed with a code
 }
 
 // ReturnedSend is a message that could not be delivered, or that its recipient rejected.
@@ -38,6 +39,7 @@ type ReturnedSend struct {
 	To     ActorName       `json:"to"`
 	Body   json.RawMessage `json:"body"`
 	Reason string          `json:"reason"`
+	Error  json.RawMessage `json:"error,omitempty"` // see TurnResult
 }
 
 // TurnCommit holds the turns for the first messages of a [Loan] or a [TurnBatch], and the state after them.
@@ -56,6 +58,7 @@ type TurnResult struct {
 	Number  uint64          `json:"number"`
 	Reply   json.RawMessage `json:"reply,omitempty"`  // nil means null
 	Reject  string          `json:"reject,omitempty"` // why the message is rejected; the turn then has no other outcome
+	Error   json.RawMessage `json:"error,omitempty"`  // with Reject: an object with the program's code, message and details
 	Effects []TurnEffect    `json:"effects,omitempty"`
 	// Finish, if set, is the actor's result. Its state and timers are deleted. Only the last turn of a commit may finish.
 	Finish json.RawMessage `json:"finish,omitempty"`

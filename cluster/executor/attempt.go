@@ -313,7 +313,7 @@ func (r *run) outcome(ctx context.Context, a *attempt, rec *record, result any, 
 		return r.envelope(actions.ActionSucceededType, rec, actions.ActionReport{Result: b, DurationMS: took.Milliseconds()})
 	}
 	f := FailureOf(err)
-	if b, failure := encode(result); failure == nil { // keep a partial result
+	if b, failure := encode(result); failure == nil && f.result == nil { // keep a partial result
 		f.result = b
 	}
 	switch cause := context.Cause(ctx); {

@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/job"
 )
 
 // The failure kinds that the SDK itself reports. A handler may use any other; docs/actions/writing-an-executor.md
@@ -40,6 +42,21 @@ func (f *Failure) Error() string { return f.Err.Error() }
 // Unwrap returns the cause.
 func (f *Failure) Unwrap() error { return f.Err }
 
+// As lets a job's handler or a turn return a Failure in place of a [job.Verdict] with a [job.Error].
+func (f *Failure) As(target any) bool {
+	switch target := target.(type) {
+	case **job.Verdict:
+		*target = &job.Verdict{Err: f.Err, Permanent: f.Final, After: f.After}
+		return true
+	case **job.Error:
+		if !errors.As(f.Err, target) && f.Kind != "" {
+			*target = &job.Error{Code: f.Kind, Message: f.Err.Error()}
+			return true
+		}
+	}
+	return false
+}
+
 // Retryable marks err as retryable. The given duration is the minimum delay before the retry.
 func Retryable(err error, after time.Duration) error {
 	f := FailureOf(err)
@@ -65,8 +82,20 @@ func Invalidf(format string, args ...any) error {
 var finalCodes = map[entropy.Code]bool{entropy.CodeInvalid: true, entropy.CodeUnauthorized: true, entropy.CodeForbidden: true,
 	entropy.CodeNotFound: true, entropy.CodeConflict: true, entropy.CodeTooLarge: true}
 
-// FailureOf classifies an error by kind and retryability.
+// FailureOf classifies an error by kind and retryability. It also understands [job.Permanent], [job.RetryAfter] and
+// [job.Error], whose code is the kind, and whose details are the failed action's result.
 func FailureOf(err error) Failure {
+	f := classify(err)
+	if v, ok := errors.AsType[*job.Verdict](err); ok {
+		f.Final, f.After = v.Permanent, v.After
+	}
+	if coded, ok := errors.AsType[*job.Error](err); ok {
+		f.Kind, f.result = cmp.Or(coded.Code, f.Kind), coded.Details
+	}
+	return f
+}
+
+func classify(err error) Failure {
 	if f, ok := errors.AsType[*Failure](err); ok {
 		g := *f
 		g.Err = err

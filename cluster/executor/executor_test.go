@@ -20,6 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/executortest"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/job"
 )
 
 // config returns an executor configuration with short resend intervals.
@@ -94,6 +95,7 @@ func TestErrors(t *testing.T) {
 		`"retryable"`: executor.Retryable(errors.New("busy"), 1500*time.Millisecond),
 		`"final"`:     executor.Final(errors.New("gone"), "not_found"),
 		`"wrapped"`:   fmt.Errorf("call: %w", executor.Final(errors.New("gone"), "not_found")),
+		`"coded"`:     job.Permanent((&job.Error{Code: "funds", Message: "too little"}).With(5)),
 		`"fabric"`:    entropy.Errorf(entropy.CodeNotFound, "no such job"),
 		`"busy"`:      entropy.Errorf(entropy.CodeOverloaded, "later"),
 	}
@@ -116,6 +118,7 @@ func TestErrors(t *testing.T) {
 		`"retryable"`: {Error: "busy", Kind: "error", RetryAfter: 1500},
 		`"final"`:     {Error: "gone", Kind: "not_found", Final: true},
 		`"wrapped"`:   {Error: "call: gone", Kind: "not_found", Final: true},
+		`"coded"`:     {Error: "too little", Kind: "funds", Final: true, Result: []byte("5")},
 		`"fabric"`:    {Error: "no such job", Kind: "not_found", Final: true},
 		`"busy"`:      {Error: "later", Kind: "overloaded"},
 		`"panic"`:     {Error: "the handler panicked: oops", Kind: "panic"},
@@ -124,7 +127,8 @@ func TestErrors(t *testing.T) {
 		`"args"`:      {Kind: "invalid", Final: true},
 	} {
 		got := c.Done(c.Issue(order("fail", args), 1)).Last
-		if want.Error != "" && got.Error != want.Error || got.Kind != want.Kind || got.Final != want.Final || got.RetryAfter != want.RetryAfter {
+		if want.Error != "" && got.Error != want.Error || got.Kind != want.Kind || got.Final != want.Final || got.RetryAfter != want.RetryAfter ||
+			want.Result != nil && string(got.Result) != string(want.Result) {
 			t.Errorf("%s: got %+v, want %+v", args, got, want)
 		}
 	}

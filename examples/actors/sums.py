@@ -6,7 +6,7 @@ import entropy_fabric
 
 me = entropy_fabric.current()
 seen, total = load() or (0, 0)
-with me.client.pool(reuse=True, inputs=["model.py"]) as pool:  # a concurrent.futures.Executor
+with me.client.pool(inputs=["model.py"]) as pool:  # a concurrent.futures.Executor
     for message in me.receive(after=seen):
         if message.body == "stop":
             break

@@ -14,6 +14,7 @@ type exitError struct {
 	permanent bool
 	snooze    bool
 	after     time.Duration
+	value     []byte // see WithValue
 }
 
 func (e *exitError) Unwrap() error { return e.error }
@@ -40,6 +41,11 @@ func Permanent(err error) error {
 // RetryAfter marks an error after which the next attempt waits for d.
 func RetryAfter(err error, d time.Duration) error {
 	return mark(err, func(e *exitError) { e.permanent, e.after = false, d })
+}
+
+// WithValue marks an error with the JSON value that the job gets as its result if it fails with this error.
+func WithValue(err error, value []byte) error {
+	return mark(err, func(e *exitError) { e.value = value })
 }
 
 // Snooze wraps an error so that the attempt does not count toward the retry limit, and the next one starts after d.

@@ -41,14 +41,14 @@ type draft struct {
 func (d *draft) addTurn(m message, t *jobs.TurnResult) error {
 	o := m.origin()
 	if t.Reject != "" {
-		d.Replies = append(d.Replies, turnlog.Reply{Number: m.Number, Rejected: t.Reject, Version: m.version})
+		d.Replies = append(d.Replies, turnlog.Reply{Number: m.Number, Body: t.Error, Rejected: t.Reject, Version: m.version})
 		if d.job.State.Terminal() && (o.Returned || o.Child != "") { // see Keep
 			d.Kept = append(d.Kept, turnlog.Message{Origin: o, From: string(m.From), Body: m.Body})
 		}
 		if o.Kind == "" {
 			return nil
 		}
-		body, err := json.Marshal(jobs.ReturnedSend{To: *d.job.Spec.Named, Body: m.Body, Reason: t.Reject})
+		body, err := json.Marshal(jobs.ReturnedSend{To: *d.job.Spec.Named, Body: m.Body, Reason: t.Reject, Error: t.Error})
 		d.send(Delivery{To: jobs.ActorName{Kind: o.Kind, Name: o.Name}, Return: m.From}, body)
 		return err
 	}

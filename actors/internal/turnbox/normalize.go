@@ -38,8 +38,8 @@ func Normalize(c jobs.TurnCommit) (_ jobs.TurnCommit, size Size, _ error) {
 		n.require(t.Finish == nil || i == len(c.Turns)-1, "only its last turn may finish")
 		n.require(t.Reject == "" || t.Finish == nil && len(t.Effects) == 0, "a turn that rejects its message has another outcome")
 		t.Reject, t.Effects = cut(t.Reject), slices.Clone(t.Effects)
-		size.Replies += n.compact("reply", &t.Reply) + n.compact("result", &t.Finish)
-		t.Reply = escapeHTML(t.Reply)
+		size.Replies += n.compact("reply", &t.Reply) + n.compact("result", &t.Finish) + n.compact("error", &t.Error)
+		t.Reply, t.Error = escapeHTML(t.Reply), escapeHTML(t.Error)
 		for k := range t.Effects {
 			size.Effects += n.effect(&t.Effects[k])
 		}

@@ -95,9 +95,20 @@ func endOfAction(a *actions.Action) *jobs.ChildEnd {
 	if !a.State.Terminal() {
 		return nil
 	}
-	end := &jobs.ChildEnd{ID: entropy.JobID(a.ID), State: entropy.State(a.State), Result: a.Result}
-	if a.State != entropy.ActionSucceeded {
-		end.Message = cmp.Or(a.Message, string(a.Reason))
+	end := &jobs.ChildEnd{ID: entropy.JobID(a.ID), State: entropy.State(a.State)}
+	if a.State == entropy.ActionSucceeded {
+		end.Result = a.Result
+		return end
 	}
+	code := cmp.Or(string(a.Reason), string(a.State))
+	if n := len(a.Attempts); n > 0 && a.State == actions.ActionFailed {
+		code = cmp.Or(a.Attempts[n-1].Kind, code)
+	}
+	end.Message = cmp.Or(a.Message, code)
+	end.Error, _ = json.Marshal(struct { // cannot fail: the result is JSON
+		Code    string          `json:"code"`
+		Message string          `json:"message"`
+		Details json.RawMessage `json:"details,omitempty"`
+	}{code, end.Message, a.Result})
 	return end
 }

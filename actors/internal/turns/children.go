@@ -2,7 +2,6 @@ package turns
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
@@ -54,7 +53,7 @@ func (r *round) isChild(j *entropy.Job) bool {
 // endOf returns the end of a child that was started, or nil if it is unfinished. j is the job with its ID, as peek returns it.
 func (r *round) endOf(ctx context.Context, j *entropy.Job) (*jobs.ChildEnd, error) {
 	if r.isChild(j) {
-		return r.endOfJob(j), nil
+		return r.endOfJob(j)
 	}
 	a, err := r.action(ctx, j.ID)
 	switch {
@@ -63,21 +62,19 @@ func (r *round) endOf(ctx context.Context, j *entropy.Job) (*jobs.ChildEnd, erro
 	case a != nil:
 		return endOfAction(a), nil
 	}
-	return r.endOfJob(j), nil
+	return r.endOfJob(j)
 }
 
-func (r *round) endOfJob(j *entropy.Job) *jobs.ChildEnd {
+func (r *round) endOfJob(j *entropy.Job) (*jobs.ChildEnd, error) {
 	switch {
 	case j.State == "":
-		return &jobs.ChildEnd{ID: j.ID, State: entropy.Failed, Message: "the job is missing from the journal"}
+		return &jobs.ChildEnd{ID: j.ID, State: entropy.Failed, Message: "the job is missing from the journal"}, nil
 	case !r.isChild(j):
-		return &jobs.ChildEnd{ID: j.ID, State: entropy.Failed, Message: "another job has this ID"}
+		return &jobs.ChildEnd{ID: j.ID, State: entropy.Failed, Message: "another job has this ID"}, nil
 	case !j.State.Terminal():
-		return nil
-	case j.State == entropy.Failed && j.Message == "" && j.ExitCode != nil:
-		return &jobs.ChildEnd{ID: j.ID, State: j.State, Message: fmt.Sprint("exit code ", *j.ExitCode)}
+		return nil, nil
 	}
-	return &jobs.ChildEnd{ID: j.ID, State: j.State, Message: j.Message, Result: j.Result}
+	return r.endOfFinished(j)
 }
 
 // reportEnds puts the ends of the given children, or of all that have ended, into the mailbox. It leaves out those whose

@@ -23,7 +23,7 @@ func (m Manager) AwaitReply(ctx context.Context, id entropy.JobID, number uint64
 	if reply.Failed {
 		err = entropy.Errorf(entropy.CodeTurnFailed, "the turn of job %s for message %d failed: %s", id, number, reply.Rejected)
 	} else if reply.Rejected != "" {
-		err = entropy.Errorf(entropy.CodeConflict, "job %s rejected message %d: %s", id, number, reply.Rejected)
+		return jobs.MailReply{}, entropy.Errorf(entropy.CodeConflict, "job %s rejected message %d: %s", id, number, reply.Rejected)
 	}
 	return jobs.MailReply{Body: reply.Body}, err
 }

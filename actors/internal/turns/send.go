@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/outboxkey"
+	"github.com/entropy-fabric/entropy/internal/format/turnlog"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -34,7 +35,7 @@ func (s *Service) SendNamed(ctx context.Context, m jobs.NamedMessage) (_ jobs.Na
 		return receipt, err
 	}
 	reply, err := s.awaitReply(ctx, waiting, r, asker)
-	switch receipt.Reply, receipt.Rejected = reply.Body, reply.Rejected; {
+	switch receipt = receiptOf(r, reply); {
 	case reply.Failed:
 		return jobs.NamedReceipt{}, entropy.Errorf(entropy.CodeTurnFailed, "the turn of %s failed: %s", m.To, reply.Rejected).
 			WithHint("it had no effect, so you can send the message again, also with the same key")
@@ -62,7 +63,14 @@ func (m Manager) Receipt(ctx context.Context, out jobs.NamedMessage) (jobs.Named
 	if reply.Failed { // the key was freed just now
 		return jobs.NamedReceipt{}, err
 	}
-	return jobs.NamedReceipt{JobID: r.Job, Number: r.Number, Reply: reply.Body, Rejected: reply.Rejected}, err
+	return receiptOf(r, reply), err
+}
+
+func receiptOf(r turnbox.Receipt, reply turnlog.Reply) jobs.NamedReceipt {
+	if reply.Rejected != "" {
+		return jobs.NamedReceipt{JobID: r.Job, Number: r.Number, Rejected: reply.Rejected, Error: reply.Body}
+	}
+	return jobs.NamedReceipt{JobID: r.Job, Number: r.Number, Reply: reply.Body}
 }
 
 // Send is jobs.ActorService's Send for the job of a named actor.

@@ -7,6 +7,7 @@ package turns
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"maps"
 	"slices"
@@ -39,19 +40,20 @@ type Config struct {
 	Disk       disk.Manager
 	Events     turnbox.Events
 	// EachWake lists, among others, the named actors that have messages, effects to deliver or children to watch.
-	EachWake  func(ctx context.Context, f func(id entropy.JobID, at time.Time) error) error
-	Room      func(ctx context.Context, n int) error // fails if n bytes would take the space of the jobs' own records
-	Start     func(ctx context.Context, parent *entropy.Job, child entropy.Submission) error
-	Actions   Actions
-	Requester func(actor *entropy.Job, k *jobs.ActorKind, committed time.Time) (core.Principal, error) // of its actions
-	Worker    func(entropy.WorkerID) (entropy.WorkerInfo, bool)
-	Phase     func(*jobs.Lease) jobs.Phase
-	Rivals    func(context.Context) (map[entropy.JobID]lender.Rival, error)
-	Explain   func(context.Context, entropy.JobID) (entropy.Explanation, error)
-	Log       func(context.Context, entropy.LogQuery) (entropy.LogChunk, error)
-	Clock     func() time.Duration // see lender.Config
-	Now       func() time.Time
-	Logger    *slog.Logger
+	EachWake    func(ctx context.Context, f func(id entropy.JobID, at time.Time) error) error
+	Room        func(ctx context.Context, n int) error // fails if n bytes would take the space of the jobs' own records
+	Start       func(ctx context.Context, parent *entropy.Job, child entropy.Submission) error
+	OpenContent func(hash string) (io.ReadCloser, error)
+	Actions     Actions
+	Requester   func(actor *entropy.Job, k *jobs.ActorKind, committed time.Time) (core.Principal, error) // of its actions
+	Worker      func(entropy.WorkerID) (entropy.WorkerInfo, bool)
+	Phase       func(*jobs.Lease) jobs.Phase
+	Rivals      func(context.Context) (map[entropy.JobID]lender.Rival, error)
+	Explain     func(context.Context, entropy.JobID) (entropy.Explanation, error)
+	Log         func(context.Context, entropy.LogQuery) (entropy.LogChunk, error)
+	Clock       func() time.Duration // see lender.Config
+	Now         func() time.Time
+	Logger      *slog.Logger
 }
 
 // Actions requests, reads and cancels the actions of turns.

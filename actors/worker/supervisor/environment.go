@@ -137,7 +137,7 @@ func (n *environment) projectDefaults(env []string) []string {
 		return env
 	}
 	cpus := a.Resources[entropy.ResourceCPU]
-	if a.Spec.Pool != nil {
+	if a.Spec.Pool != nil && !a.Spec.Pool.OwnFiles {
 		cpus = max(cpus, entropy.Unit)
 	}
 	given := n.spec().Env

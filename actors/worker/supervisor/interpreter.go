@@ -37,6 +37,8 @@ type interpreter struct {
 	exited chan struct{} // closed when its processes are gone; nil if none was started
 	end    jobs.Completion
 
+	prepared time.Time // when its files were in place
+
 	user, system time.Duration // the CPU time that has been charged to calls
 }
 
@@ -94,6 +96,12 @@ func (i *interpreter) start(c *jobs.Completion, log *workspace.Log) error {
 	if err := i.setup.run(c, log); err != nil {
 		return err
 	}
+	if i.item.Assignment.Spec.Pool.OwnFiles {
+		if err := i.directory.stampProject(); err != nil {
+			return err
+		}
+	}
+	i.prepared = time.Now()
 	if err := i.shortage.retry(i.openSocket); err != nil {
 		return workerFault(err)
 	}

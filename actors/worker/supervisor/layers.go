@@ -118,7 +118,7 @@ func (e *Engine) mount(d workspace.Dir, p *workspace.Plan, uid, gid int) error {
 // unmountLayers copies the run's artifacts out of its overlays, and unmounts them.
 func (p *place) unmountLayers(x *spool.Exit) {
 	if p.upper != nil {
-		defer p.upper.Close()
+		defer p.upper.Close() // a second call does nothing
 	}
 	if !p.plan.MountWorkdir && !p.plan.MountInputs {
 		return

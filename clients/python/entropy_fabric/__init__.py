@@ -16,9 +16,9 @@ if TYPE_CHECKING:
     from .actor import Actor, Message, current, snooze
     from .array import JobArray, as_completed
     from .client import Client
-    from .errors import (ActionFailed, Conflict, EntropyError, InvalidRequest, JobCanceled, JobFailed, NotAllowed, NotFound,
-                         OutcomeUnknown, OutputCut, Rejected, TurnFailed, Unavailable, VersionMismatch)
-    from .executor import Executor, Failure, Stopped, Task
+    from .errors import (ActionFailed, Conflict, EntropyError, Failure, InvalidRequest, JobCanceled, JobFailed, NotAllowed,
+                         NotFound, OutcomeUnknown, OutputCut, Rejected, TurnFailed, Unavailable, VersionMismatch)
+    from .executor import Executor, Stopped, Task
     from .files import File
     from .job import Expected, Explanation, Job, Progress
     from .named import NamedActor
@@ -34,7 +34,7 @@ __all__ = ["Action", "ActionFailed", "Client", "Conflict", "EntropyError", "Exec
 
 # Modules are imported on first use, because a fresh kind starts Python for each actor. The other names are in errors.py.
 _MODULES = {"Action": "action", "Actor": "actor", "Message": "actor", "current": "actor", "snooze": "actor", "JobArray": "array",
-            "as_completed": "array", "Client": "client", "Executor": "executor", "Failure": "executor", "Stopped": "executor",
+            "as_completed": "array", "Client": "client", "Executor": "executor", "Stopped": "executor",
             "Task": "executor", "File": "files", "Expected": "job", "Explanation": "job", "Job": "job", "Progress": "job",
             "NamedActor": "named", "JobPool": "pool", "Turn": "turn"}
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING, Any, Dict, Mapping, Optional
 
-from .errors import ActionFailed, Unavailable
+from .errors import ActionFailed, Unavailable, with_code
 from .ids import new_id
 from .job import ENDS, FRESH, Explanation, explanation
 from .logs import WAIT
@@ -78,8 +78,10 @@ class Action:
             return self._info.get("result")
         attempt = (self._info.get("attempts") or [{}])[-1]
         why = attempt.get("error") or self.message or self._info.get("reason") or ""
-        raise ActionFailed("action %s (%s) %s%s" % (self.id, self._info["spec"]["command"], "was canceled" if self._info["state"] == "canceled" else "failed", ": " + why if why else ""),
-                           code=attempt.get("kind") or self._info.get("reason") or self._info["state"], action=self)
+        code = attempt.get("kind") or self._info.get("reason") or self._info["state"]
+        error = ActionFailed("action %s (%s) %s%s" % (self.id, self._info["spec"]["command"], "was canceled" if self._info["state"] == "canceled" else "failed", ": " + why if why else ""),
+                             action=self)
+        raise with_code(error, {"code": code, "details": self._info.get("result")})
 
     def cancel(self, reason: str = "") -> "Action":
         """Requests cancellation of the action."""

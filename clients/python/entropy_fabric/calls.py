@@ -41,18 +41,20 @@ _RUNNER_IN_KEYS = Blob("4aadb755ed64b1c3ec1d31b5addff20c7bc281f1efbf3e0f4ab18812
 _ENVIRONMENT = "project", "setup", "image"
 _OWN_FILES = RUNNER, runner.CALL, runner.DATA, runner.INITIALIZER
 _MAX_LABELS = 64
-_NEED_A_PROCESS = "image", "actor", "checkpoint", "artifacts"  # keywords that exclude reuse
+_NEED_A_PROCESS = "image", "actor", "persistent", "checkpoint", "artifacts"  # keywords that exclude reuse
 
 
 class Options(NamedTuple):
     """The keywords of ``Client.pool`` that are not those of a job."""
 
-    reuse: bool = False
+    fresh: bool = False  # each job has a new interpreter
+    shared: bool = False  # reuse=True: calls share their working directory, and small ones need no files
     max_workers: int | None = None
     initializer: Callable[..., object] | None = None
     initargs: tuple[Any, ...] = ()
     max_tasks_per_child: int | None = None
     print_output: bool = False
+    retry_on: tuple[type[Exception], ...] = ()
 
     def check(self) -> None:
         """Raises an error if the options are invalid."""
@@ -60,10 +62,19 @@ class Options(NamedTuple):
             value = getattr(self, name)
             if value is not None and (not isinstance(value, int) or value < 1):
                 raise ValueError(f"{name} must be an integer of at least 1")
-            if value is not None and not self.reuse:
-                raise TypeError(f"{name} requires reuse=True")
+            if value is not None and self.fresh:
+                raise TypeError(f"{name} needs a pool that reuses its interpreters, so one without fresh, image, checkpoint, actor or artifacts")
+        if self.fresh and self.shared:
+            raise TypeError("a pool cannot have both fresh=True and reuse=True")
+        if not all(isinstance(kind, type) and issubclass(kind, Exception) for kind in self.retry_on):
+            raise TypeError("retry_on must be an exception class, or a tuple of them")
         if self.initializer is not None and not callable(self.initializer):
             raise TypeError("initializer must be callable")
+
+
+def _needs_a_process(keywords: Mapping[str, Any]) -> str | None:
+    """Returns the first field of a spec with which a pool cannot reuse its interpreters."""
+    return next((key for key in _NEED_A_PROCESS if keywords.get(key) or keywords.get(key) == {}), None)
 
 
 class Template:
@@ -95,20 +106,24 @@ class Template:
         self.blobs.append(blob_of(RUNNER, pkgutil.get_data(__name__, "runner.py") or b""))
         spec["inputs"] = [*spec.get("inputs", ()), _input(self.blobs[-1])]
         self._pickler = self._call_pickler = _pickler()
+        if key := _needs_a_process(spec):  # an actor's pool may have inherited an image
+            if options.shared:
+                raise InvalidRequest(f"a pool with {key} cannot reuse its interpreters", "remove reuse=True", "invalid")
+            options = options._replace(fresh=True)
+        options.check()
         self._options, self._transport = options, client.transport
         self._lock, self._generation = threading.Lock(), Generation()
         self._initializer: list[Blob] = []
         self._own_key, self._own_blobs = self._key, self.blobs
-        if options.reuse or options.initializer:
-            self._call_pickler = versioning(self._pickler, whole_results=self._actor or not options.reuse)
+        if not options.fresh or options.initializer:
+            self._call_pickler = versioning(self._pickler, whole_results=self._actor or options.fresh)
         self._imports = functools.lru_cache(1)(lambda *_: (self._layout.import_path(), self._layout.found_elsewhere()))
         if options.initializer:
             self._set_initializer(self._generation)
-        self.prevents_reuse = [key for key in _NEED_A_PROCESS if spec.get(key) or spec.get(key) == {}]
-        if options.reuse:
+        if not options.fresh:
             self._reuse(options)
         if len(labels := spec.get("labels") or {}) < _MAX_LABELS - 1:  # an actor's call needs one more
-            spec["labels"] = {POOL_LABEL: spec["pool"]["id"] if options.reuse else new_id(), **labels}
+            spec["labels"] = {POOL_LABEL: new_id() if options.fresh else spec["pool"]["id"], **labels}
 
     def _set_initializer(self, generation: Generation) -> None:
         """Pickles the initializer. Its file differs in each generation, so no interpreter runs it twice."""
@@ -131,11 +146,9 @@ class Template:
         self._generation.add(pickler)
 
     def _reuse(self, options: Options) -> None:
-        if self.prevents_reuse:
-            raise InvalidRequest(f"a pool with {self.prevents_reuse[0]} cannot reuse its interpreters", "remove reuse=True", "invalid")
         spec = self._body["spec"]
         self._stable.update(pool=None, env=spec.get("env"))
-        spec["pool"] = {"id": new_id(), "max_running": int(options.max_workers or 0)}
+        spec["pool"] = {"id": new_id(), "max_running": int(options.max_workers or 0), **({} if options.shared else {"own_files": True})}
         if self._actor and options.max_workers and "ENTROPY_JOB_ID" in os.environ:  # the calls of earlier attempts count toward the limit
             key = child_key({"spec": {}, "pool": [os.environ["ENTROPY_JOB_ID"], self._key, options.max_workers]})
             spec["pool"]["id"] = key.replace("/", "-")
@@ -164,14 +177,15 @@ class Template:
 
     def job(self, fn: Callable[..., Any], calls: list[Call]) -> tuple[dict[str, Any], list[Blob]]:
         """Returns the submission of a job that makes some calls, and the content that it needs beside ``blobs``."""
-        plan, blobs, pickler = self._pickle(fn, calls, runner.DATA)
+        retry_on = self._options.retry_on
+        plan, blobs, pickler = self._pickle((fn, retry_on) if retry_on else fn, calls, runner.DATA)
         with self._lock:
             if self._call_pickler is not self._pickler:
                 self._track(pickler)
                 blobs += pickler.arrays.values()
             call, initializer, key = _call_file(self._generation, plan), self._initializer, self._key
         spec = {"name": getattr(fn, "__name__", ""), **self._body["spec"]}
-        if "pool" in spec and len(call) <= runner.INLINE:
+        if self._options.shared and len(call) <= runner.INLINE:
             spec["env"] = {**spec.get("env", {}), "ENTROPY_CALL": base64.b64encode(call).decode()}
         else:
             blobs.insert(0, blob_of(runner.LARGE_CALL if "pool" in spec else runner.CALL, call))

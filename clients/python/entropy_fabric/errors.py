@@ -6,15 +6,20 @@ and ``hint``, the next thing to do.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Dict, Type
+from typing import TYPE_CHECKING, Any, Dict, Mapping, Optional, Type, TypeVar
 
 if TYPE_CHECKING:
     from .action import Action
     from .job import Job
+    from .values import Duration
+
+E = TypeVar("E", bound="EntropyError")
 
 
 class EntropyError(Exception):
     """Base class for errors: the control plane rejected a request or could not be reached."""
+
+    details: Any = None  # of a program's own error; see Rejected
 
     def __init__(self, message: str, hint: str = "", code: str = "internal") -> None:
         super().__init__(message, hint, code)
@@ -41,10 +46,31 @@ class Conflict(EntropyError):
 
 
 class Rejected(Conflict):
-    """A named actor rejected a message. Raise it in a turn to reject that turn's message."""
+    """A program's own answer. Raise it to reject a turn's message, or to fail a child function or an action without a retry.
+    The caller gets its ``code`` and ``details``, in any language.
 
-    def __init__(self, message: str, hint: str = "", code: str = "conflict") -> None:
-        super().__init__(message, hint, code)
+    A subclass has the code of its attribute ``code``, or else of its name. A caller that defines it too can catch it."""
+
+    code = "conflict"
+
+    def __init__(self, message: str = "", hint: str = "", code: Optional[str] = None, details: Any = None) -> None:
+        super().__init__(message, hint, code or self.code)
+        self.details = details
+
+    def __init_subclass__(cls) -> None:
+        if not issubclass(cls, (JobFailed, ActionFailed)):  # see with_code
+            cls.code = vars(cls).get("code", cls.__name__)
+            _rejections[cls.code] = cls
+
+
+class Failure(EntropyError):
+    """Raised by a handler to fail the attempt. ``kind`` is a word that failures are counted by;
+    ``final`` prevents further attempts, as Rejected does; ``retry_after`` delays an action's next attempt."""
+
+    def __init__(self, message: str, kind: str = "error", final: bool = False, retry_after: "Optional[Duration]" = None) -> None:
+        super().__init__(message, code=kind)
+        self.args = message, kind, final, retry_after
+        self.final, self.retry_after = final, retry_after
 
 
 class Unavailable(EntropyError):
@@ -87,6 +113,8 @@ class ActionFailed(EntropyError):
         self.action = action
 
 
+_rejections: Dict[str, Type[Rejected]] = {}
+
 _classes: Dict[str, Type[EntropyError]] = {
     "invalid": InvalidRequest, "too_large": InvalidRequest,
     "unauthorized": NotAllowed, "forbidden": NotAllowed,
@@ -100,3 +128,19 @@ _classes: Dict[str, Type[EntropyError]] = {
 def error_of(code: str, message: str, hint: str = "") -> EntropyError:
     """Returns the exception for an API error code."""
     return _classes.get(code, EntropyError)(message, hint, code)
+
+
+def is_final(error: BaseException) -> bool:
+    """Reports whether an exception is a program's answer, and not a fault that a retry may fix."""
+    return isinstance(error, Rejected) or isinstance(error, Failure) and error.final
+
+
+def with_code(error: E, coded: Optional[Mapping[str, Any]]) -> E:
+    """Gives an exception the code and details of a program's own error. It then also belongs to the subclass of Rejected
+    that has this code. The subclass's constructor is not called, because it may take any arguments."""
+    if not isinstance(coded, Mapping) or not coded.get("code"):
+        return error
+    error.code, error.details = coded["code"], coded.get("details")
+    if own := _rejections.get(error.code):
+        error.__class__ = own if issubclass(own, type(error)) else type(own.__name__, (type(error), own), {})
+    return error

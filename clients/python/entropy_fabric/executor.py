@@ -14,10 +14,11 @@ from datetime import datetime, timezone
 from typing import Any, Callable, Dict, List, Mapping, Optional, Sequence, TypeVar, Union, overload
 
 from . import settings
-from .errors import InvalidRequest
+from .errors import Failure, InvalidRequest, Rejected
+from .lossless import coded_error
 from .nats import Message, Nats
 from .spool import Spool
-from .task import Command, Failure, Stopped, Task, since
+from .task import Command, Stopped, Task, since
 from .values import plain, seconds
 
 log = logging.getLogger("entropy_fabric")
@@ -316,6 +317,9 @@ def outcome(command: Command, task: Task) -> "tuple[str, Dict[str, Any]]":
         if task.why == "canceled":
             return "action.canceled", {"message": str(e)}
         return "action.failed", {"error": str(e), "kind": "timeout" if task.why == "timeout" else "executor_stopped"}
+    except Rejected as e:
+        coded = coded_error(e)
+        return "action.failed", {"error": coded["message"], "kind": e.code[:64], "final": True, "result": coded.get("details")}
     except Failure as e:
         attrs = {"error": e.message[:1000], "kind": e.code, "final": e.final}
         if e.retry_after is not None:

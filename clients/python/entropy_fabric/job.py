@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Literal, 
 
 from . import files, logs, mail, reasons
 from .edit import edit
-from .errors import EntropyError, JobCanceled, JobFailed, NotFound, Unavailable
+from .errors import EntropyError, JobCanceled, JobFailed, NotFound, Unavailable, with_code
 from .fetch import fetch
 from .files import File
 from .notes import log_notes
@@ -307,7 +307,7 @@ class Job:
         if self.state == "canceled":
             return JobCanceled("%s was canceled%s" % (who, ": " + self.message if self.message else ""), code="canceled", job=self)
         why = self.message or self.reason
-        if self.reason == "exit":
+        if self.reason == "exit" and not info.get("handler"):
             why = info.get("signal") or "exit code %s" % self.exit_code
         lines = ["%s failed: %s" % (who, why)]
         lines += [note for attempt in (info.get("attempts") or [])[-1:] for note in attempt.get("notes") or () if not reasons.lists_packages(note)]
@@ -316,7 +316,7 @@ class Job:
         except EntropyError:
             wrote = ""
         lines += ["  | " + line for line in wrote.splitlines()[-12:]]
-        return JobFailed("\n".join(lines), code=self.reason or "failed", job=self, stderr=wrote)
+        return with_code(JobFailed("\n".join(lines), code=self.reason or "failed", job=self, stderr=wrote), info.get("result"))
 
     # What it wrote and left.
 
@@ -354,8 +354,11 @@ class Job:
 
     def read(self, name: str) -> bytes:
         """Returns the content of one artifact."""
+        return self._read(name, 0)
+
+    def _read(self, name: str, attempt: int) -> bytes:
         known = [a for a in self._info.get("artifacts") or () if a["name"] == name]
-        found = files.stored(self._client.transport, self.id, 0, files.listed(known)) or self._stored()
+        found = files.stored(self._client.transport, self.id, 0, files.listed(known)) or self._stored(attempt)
         if name not in found:
             raise NotFound("job %s has no artifact %r" % (self.id, name), "list its artifacts with files()", "not_found")
         return files.read(self._client.transport, found[name])

@@ -12,8 +12,8 @@ from types import FrameType
 from typing import Any
 
 from . import turn_output
-from .errors import Rejected
-from .lossless import STATE, dump
+from .errors import EntropyError, Rejected, is_final
+from .lossless import STATE, coded_error, dump
 from .transport import Transport
 from .turn import MAX_EFFECTS, Turn
 from .turn_check import mistake_in, resembles_new_state
@@ -107,9 +107,15 @@ class Loan:
             state = {**json.loads(behavior.initial), **state}
         try:
             reply = behavior.function(turn, state, message.get("body"))
-        except Rejected as e:
+        except EntropyError as e:
+            if not is_final(e):
+                raise
             sys.stderr.write(f"rejected message {message['number']}: {e}\n")
-            return {"number": message["number"], "reject": _shorten(str(e.message)) or "no reason was given"}, stored, MAX_ERROR
+            coded = coded_error(e)
+            rejection = {"number": message["number"], "reject": coded["message"] or "no reason was given"}
+            if e.code != Rejected.code or "details" in coded:
+                rejection["error"] = coded
+            return rejection, stored, MAX_ERROR + len(json.dumps(coded.get("details")))
         except SystemExit as e:
             raise RuntimeError("a turn cannot exit or snooze: use turn.finish or turn.timer") from e
         finally:

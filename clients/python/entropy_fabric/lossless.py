@@ -5,12 +5,13 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from .errors import InvalidRequest
+from .errors import EntropyError, InvalidRequest
 from .values import plain
 
 STATE = "state"  # names a named actor's state, which must come back exactly as it was
 MAX_VALUE = 64 << 10  # bytes of JSON in a state, message or reply
 MAX_ARGUMENTS = 256 << 10  # and in a handler's payload or an action's arguments
+MAX_DETAILS = 32 << 10  # and in the details of an error
 _HINT = ("use dicts, lists, strings and numbers; convert a dataclass with dataclasses.asdict(x), "
          'and a pydantic model with x.model_dump(mode="json")')
 
@@ -36,6 +37,15 @@ def dump(what: str, value: Any, limit: int = MAX_VALUE) -> bytes:
 def snapshot(what: str, value: Any, limit: int = MAX_VALUE) -> Any:
     """Returns a user's value as its recipient will see it, unaffected by later changes."""
     return json.loads(dump(what, value, limit))
+
+
+def coded_error(error: EntropyError) -> dict[str, Any]:
+    """Returns a program's own error as its caller gets it. Details that cannot be encoded are replaced by the reason."""
+    coded = {"code": str(error.code), "message": str(error.message)[:1000].encode(errors="replace").decode()}
+    try:
+        return coded if error.details is None else {**coded, "details": snapshot("details", error.details, MAX_DETAILS)}
+    except InvalidRequest as e:
+        return {**coded, "message": f"{coded['message']} ({e.message})"}
 
 
 def _check_unchanged(value: Any, path: str, exact: bool) -> None:

@@ -6,12 +6,13 @@ import functools
 import logging
 import os
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from . import function
 from .content import upload
-from .errors import InvalidRequest, NotFound, OutcomeUnknown, Rejected, Unavailable
+from .errors import InvalidRequest, NotFound, OutcomeUnknown, Rejected, Unavailable, with_code
 from .ids import new_id
 from .job import Job
 from .logs import WAIT
@@ -59,7 +60,7 @@ class NamedActor:
                 left, wait = max(end - time.monotonic(), 0), min(2 * wait, WAIT)
                 receipt = self._post(message, min(left, wait), left)
         if "rejected" in receipt:
-            raise Rejected(f"{self._label} rejected the message: {receipt['rejected']}")
+            raise with_code(Rejected(f"{self._label} rejected the message: {receipt['rejected']}"), receipt.get("error"))
         if "reply" not in receipt:
             late = f"{self._label} has not replied to message {receipt['number']}, which stays in its mailbox"
             raise TimeoutError(f"{late}: {receipt['obstacle']}" if "obstacle" in receipt else late)
@@ -118,6 +119,18 @@ def child_spec(transport: Transport, command: Iterable[Word] | None, job: Mappin
         spec[key] = [*spec.get(key, ()), *(file for file in actor.get(key) or () if file["path"].partition("/")[0] not in taken)]
     if path := (actor.get("env") or {}).get("PYTHONPATH"):
         spec.setdefault("env", {}).setdefault("PYTHONPATH", path)
+    return spec
+
+
+def function_spec(transport: Transport, fn: Callable[..., object], args: tuple[Any, ...], job: Mapping[str, Any]) -> Any:
+    """Returns the spec of a turn's child that calls a function of the kind's program."""
+    actor, call = _own_spec(transport), function.encode_call(fn, args)
+    spec = child_spec(transport, actor["command"], {"name": fn.__name__, **job})
+    for key in ("env", "secrets", "require"):
+        spec[key] = {**(actor.get(key) or {}), **spec.get(key, {})}
+    spec["env"][function.CALL], spec["actor"] = call, True  # the program asks for current()
+    retry = spec["retry"] = {**({} if spec.get("retry", {}).get("no_retry") else {"max_attempts": function.ATTEMPTS}), **spec.get("retry", {})}
+    retry["non_retryable"] = [*retry.get("non_retryable", ()), function.FINAL]
     return spec
 
 

@@ -32,7 +32,6 @@ from .ids import new_id
 from .job import Job
 from .script import load_result
 from .transport import route
-from .values import seconds
 from .watcher import Watch, watcher_of
 
 if TYPE_CHECKING:
@@ -45,8 +44,7 @@ log = logging.getLogger("entropy_fabric")
 CHECKS = 2.0, 30.0  # seconds before the pool first checks whether its calls can ever run, and between checks
 BATCH_INPUTS, BATCH_BYTES = 400, 16 << 20  # a request is sent when its jobs have so many inputs, or their calls this size
 BATCH_INLINE = 512 << 10  # or when their variables, which hold inline calls, have this size
-UPLOAD_MEMORY = 2.0  # seconds for which a pool with reuse assumes that its uploads are still stored
-HINT_AFTER = 32  # jobs from which a pool without reuse judges how much time it loses
+UPLOAD_MEMORY = 2.0  # seconds for which a pool with reuse=True assumes that its uploads are still stored
 RUNNING_TIMEOUT = 1.0  # seconds that JobFuture.running waits for an answer
 DOWNLOADS = 4  # results that are fetched at a time
 ACTOR_SLOTS = 16  # the assumed slots in an actor, whose attempts must all divide their work alike
@@ -121,8 +119,8 @@ class JobFuture(Future[T]):
 class JobPool(Executor):
     """Runs each call as a job; see ``Client.pool``. It is thread-safe.
 
-    A call travels as an input, and its result or exception as an artifact. With reuse, small ones travel in
-    the job's record. An exception is a result, so the job succeeds; only a job that crashes or is lost is retried.
+    A call travels as an input, and its result or exception as an artifact. With reuse=True, small ones travel in
+    the job's record. An exception is a result, so the job succeeds, unless the exception is among ``retry_on``.
 
     In an actor, the pool cancels jobs only on request: the next attempt needs the same ones.
     """
@@ -135,7 +133,6 @@ class JobPool(Executor):
         if keywords.get("idempotency_key") is not None and not client.transport.actor:
             raise TypeError("a pool takes the keyword 'idempotency_key' only in an actor")
         self._options = options or Options()
-        self._options.check()
         self._client, self._template = client, Template(client, python, keywords, self._options)
         upload(client.transport, self._template.blobs)
         self._lock = threading.Lock()
@@ -146,7 +143,6 @@ class JobPool(Executor):
         self._downloads = threading.Semaphore(DOWNLOADS)
         self._batcher, self._check = Batcher(self._send), Check()
         self._uploaded: tuple[float, set[str]] = 0.0, set()  # until when which hashes count as stored
-        self._timed, self._working, self._total = 0, 0.0, 0.0  # jobs, their seconds in the function, and their seconds in all
 
     @property
     def _max_workers(self) -> int:
@@ -157,9 +153,9 @@ class JobPool(Executor):
         return sum(worker["slots"] for worker in self._client.call("GET", "/v1/workers")["workers"] or ()) or 1
 
     def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> JobFuture[T]:
-        """Submits a call, and returns when the control plane has stored its job. With reuse, except in
+        """Submits a call, and returns when the control plane has stored its job. With reuse=True, except in
         an actor, it returns earlier, and a refusal becomes the future's exception."""
-        if not self._options.reuse or self._client.transport.actor:
+        if not self._options.shared or self._client.transport.actor:
             return next(self._start(fn, [[(args, kwargs)]], chunk=False))
         if self._closed:
             raise RuntimeError("cannot submit calls after shutdown")
@@ -210,9 +206,9 @@ class JobPool(Executor):
         return configuration(self)
 
     def download(self, directory: str | os.PathLike[str]) -> list[Path]:
-        """Downloads the files of the finished calls that wrote in their working directory, and returns the paths. It needs reuse.
+        """Downloads the files of the finished calls that wrote in their working directory, and returns the paths. It needs reuse=True.
         If calls wrote different content under one name, each version goes in a subdirectory named after its job's ID."""
-        if not self._options.reuse:
+        if not self._options.shared:
             raise TypeError("download requires reuse=True; use future.job.fetch() or future.job.download()")
 
         def plan(job: str) -> dict[Path, Wanted]:
@@ -314,7 +310,7 @@ class JobPool(Executor):
     def _upload(self, blobs: Iterable[Blob]) -> None:
         """Uploads the content of some calls, and that of the pool, which retention may have removed."""
         until, stored = self._uploaded
-        if not self._options.reuse or time.monotonic() > until:
+        if not self._options.shared or time.monotonic() > until:
             stored, blobs = set(), [*self._template.blobs, *blobs]
             until = time.monotonic() + UPLOAD_MEMORY
         if new := [blob for blob in blobs if blob.sha256 not in stored]:
@@ -415,11 +411,9 @@ class JobPool(Executor):
             job = Job(self._client, end).hear(end)  # unlike future.job, no other thread updates it
             if self._prints(end):
                 _print_output(job)
-            values, error, took, written = _outcome(job, self._check)
+            values, error, written = _outcome(job, self._check)
             if written:
                 self._note_files(job, written)
-            if took is not None and not self._options.reuse and not self._template.prevents_reuse:
-                self._suggest_reuse(took, _usage(end))
         except BaseException as e:  # it belongs to the caller
             values, error = [], e
         self._downloads.release()
@@ -445,15 +439,6 @@ class JobPool(Executor):
         log.warning("a call wrote %r on its worker. Such files are kept with each call's job: get them all with pool.download('.'), "
                     "or this call's with: entropy fetch %s", name, job.id)
 
-    def _suggest_reuse(self, took: float, usage: dict[str, Any]) -> None:
-        """Warns once if the first jobs have spent most of their time outside the function."""
-        with self._lock:
-            self._timed, self._working = self._timed + 1, self._working + took
-            self._total += seconds(usage.get("wall", 0)) - seconds(usage.get("setup", 0))
-            if self._timed != HINT_AFTER or self._total <= 2 * self._working:
-                return
-        log.warning("the pool's calls spend most of their time starting interpreters; pool(reuse=True) keeps them running")
-
 
 def _share(body: dict[str, Any]) -> float:
     """Returns how much of a request a submission fills."""
@@ -477,36 +462,39 @@ def _read_result(job: Job) -> bytes:
     """Returns a job's result file. Like the wait before it, it outlasts an outage."""
     if job.info.get("result"):
         return base64.b64decode(job.info["result"])
+    attempt = job.info["attempt"] if job.state == "failed" else 0
     try:
-        return job.read(runner.RESULT)
+        return job._read(runner.RESULT, attempt)
     except Unavailable:
         job.poll(0)  # it returns when the control plane is back
-        return job.read(runner.RESULT)
+        return job._read(runner.RESULT, attempt)
 
 
-def _outcome(job: Job, check: Check) -> tuple[list[Any], BaseException | None, float | None, str | None]:
-    """Returns the values of a finished job's calls, the exception that ended them, their seconds, and a file that they wrote."""
+def _outcome(job: Job, check: Check) -> tuple[list[Any], BaseException | None, str | None]:
+    """Returns the values of a finished job's calls, the exception that ended them, and a file that they wrote."""
     failure, worker = job.exception(), (job.info.get("attempts") or [{}])[-1].get("worker_id", "")
     if failure and job.exit_code == runner.MISMATCH and (version := reasons.other_python(failure.stderr)):
         check.warn(worker, f"has {version} instead of {runner.VERSION}")
         raise VersionMismatch(f"job {job.id}: {failure.stderr.strip().splitlines()[-1]}",
                               "choose the workers' interpreter with python=, setup= or image=", "invalid")
-    if failure:
+    if failure and (job.state != "failed" or job.exit_code != runner.RETRY):
         raise failure
     try:
         outcome = _read_result(job)
     except NotFound as e:
+        if failure:  # the call has exited with that code itself
+            raise failure from None
         raise JobFailed(f"job {job.id} has no result: its function exited without returning, or its files were deleted", job=job) from e
-    results, failed, took, written, packages = (*pickle.loads(outcome), None, None, None)[:5]  # the jobs of earlier releases return less
+    results, failed, _, written, packages = (*pickle.loads(outcome), None, None, None)[:5]  # the jobs of earlier releases return less
     if packages is not None:
         check.compare(worker, packages)
     values = [load_result(results.pop()) for _ in range(len(results))][::-1]
     if not failed:
-        return values, None, took, written
+        return values, None, written
     pickled, text = failed
     try:
         error = load_result(pickled)
     except Exception:  # it could not be pickled there, or its class cannot be rebuilt here
         error = JobFailed(f"the call in job {job.id} raised {text.strip().splitlines()[-1]}", job=job, stderr=text)
     error.__cause__ = RemoteTraceback(f"in job {job.id}:\n{text.rstrip()}")
-    return values, error, took, written
+    return values, error, written

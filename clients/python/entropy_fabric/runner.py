@@ -1,4 +1,4 @@
-"""Runs the jobs of a JobPool: one, or with reuse many. It is sent with every job, and imports only the standard library.
+"""Runs the jobs of a JobPool: many, or in a fresh pool one. It is sent with every job, and imports only the standard library.
 
 The call file has a line with the client's Python version, and then a pickle of its generation and the arguments of
 ``load``. Its parts, joined, are the pickles of the function and of each argument, which share one
@@ -20,10 +20,11 @@ import pickle
 import stat
 import struct
 import time
+import types
 
 TYPE_CHECKING = False  # importing typing would slow down every job
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
     from typing import IO, Any, Callable
 
 # The prefix "entropy-" keeps an input out of the identity of an actor's child.
@@ -35,6 +36,7 @@ LARGE_CALL = DATA + "call"  # with reuse, a call file that is not inline
 INLINE = 32 << 10  # bytes of the largest call or result that travels in the job's record
 PROTOCOL = 4
 MISMATCH = 78  # the exit code if the call cannot be loaded by this Python
+RETRY = 70  # the exit code after an exception of the pool's retry_on
 VERSION = f"{sys.implementation.name} {sys.version_info[0]}.{sys.version_info[1]}"
 
 
@@ -253,7 +255,7 @@ class ForkGuard:
 class Notifications:
     """Reports changes in directories through Linux's inotify."""
 
-    _EVENTS = 0x2 | 0x8 | 0x80 | 0x100  # IN_MODIFY, IN_CLOSE_WRITE, IN_MOVED_TO, IN_CREATE
+    _EVENTS = 0x3CE  # IN_MODIFY, IN_ATTRIB, IN_CLOSE_WRITE, IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE, IN_DELETE
     _HEADER = struct.Struct("iIII")
 
     def __init__(self) -> None:
@@ -342,6 +344,40 @@ class WorkingFiles:
         return names[0] if names else None
 
 
+class Changes:
+    """Notices whether a call has changed anything that an ordinary job would keep."""
+
+    def __init__(self, workdir: str | None, home: str | None) -> None:
+        self._roots, self._home, self._notifications = [root for root in (workdir, home) if root], home, Notifications()
+        self._stamps = self._scan(self._roots)
+
+    def _scan(self, paths: Iterable[str]) -> dict[str, object]:
+        stamps: dict[str, object] = {}
+        for path in paths:
+            directory, name = os.path.split(path)
+            if name == "__pycache__" or directory == self._home and name.startswith("."):
+                continue
+            try:
+                info = os.lstat(path)
+                if not stat.S_ISDIR(info.st_mode):
+                    stamps[path] = info.st_ino, info.st_size, info.st_mode, info.st_mtime_ns
+                    continue
+                stamps[path] = info.st_mode
+                self._notifications.watch(path)
+                stamps.update(self._scan([os.path.join(path, name) for name in os.listdir(path)]))
+            except (FileNotFoundError, NotADirectoryError, PermissionError):  # it was temporary, or is not the call's
+                continue
+        return stamps
+
+    def any(self) -> bool:
+        """Reports whether anything differs from the start."""
+        paths = self._notifications.changed()
+        if paths is None:
+            return self._scan(self._roots) != self._stamps
+        now = self._scan(paths)
+        return any(now.get(path) != self._stamps.get(path) for path in paths)
+
+
 def _is_taken(directory: str, name: str) -> bool:
     try:
         os.lstat(os.path.join(directory, name))
@@ -372,6 +408,8 @@ class Interpreter:
         self._initializer = os.path.join(os.environ["ENTROPY_INPUT_DIR"], INITIALIZER)
         self.initialized = not os.path.exists(self._initializer)
         self._reported = False
+        self._loop: Any = None
+        self.retries = False  # the last call has raised an exception of retry_on
 
     def report(self) -> dict[str, str] | None:
         """Returns the packages for the interpreter's first result, and later None."""
@@ -394,21 +432,31 @@ class Interpreter:
         with open(self._initializer, "rb") as file:
             function, calls = self._load(file)
         with ForkGuard():
-            function(*calls[0][0])
+            self._finish(function(*calls[0][0]))
         self.initialized = True
+
+    def _finish(self, value: Any) -> Any:
+        """Runs the coroutine of an async function. All calls share one loop, as they share connections that are bound to it."""
+        if not isinstance(value, types.CoroutineType):
+            return value
+        if self._loop is None:
+            self._loop = imported("asyncio", "new_event_loop")()
+        return self._loop.run_until_complete(value)
 
     def run(self, file: IO[bytes]) -> tuple[list[bytes], object, float]:
         """Returns the results of the calls, the error after them, and the seconds that they took."""
         results: list[bytes] = []
-        failed, began = None, time.monotonic()
+        failed, began, retry_on = None, time.monotonic(), ()
         try:
             if not self.initialized:
                 self._initialize()
             function, calls = self._load(file)
+            if isinstance(function, tuple):
+                function, retry_on = function
             began = time.monotonic()
             for args, keywords in calls:
                 with ForkGuard():
-                    value = function(*args, **keywords)
+                    value = self._finish(function(*args, **keywords))
                 results.append(dumps(value))  # those before an error count
                 del value  # it may be large
         except SystemExit as e:
@@ -416,16 +464,18 @@ class Interpreter:
                 raise
             failed = failure(e)
         except Exception as e:  # it belongs to the caller
-            failed = failure(e)
-        if failed:
+            failed, self.retries = failure(e), isinstance(e, retry_on)
+        if failed and not self.retries:
             with open(os.path.join(self.artifacts, RAISED), "wb"):
                 pass
         return results, failed, time.monotonic() - began
 
     def save(self, outcome: object) -> None:
-        """Writes the result file."""
+        """Writes the result file. If the call is to be retried, it then fails the attempt."""
         with open(os.path.join(self.artifacts, RESULT), "wb") as out:
             pickle.dump(outcome, out, PROTOCOL)
+        if self.retries:
+            sys.exit(RETRY)
 
 
 class _Pieces(list):  # type: ignore[type-arg]
@@ -474,7 +524,9 @@ class Server(Interpreter):
             os.dup2(null.fileno(), 0)
         os.environ["ENTROPY_INTERPRETER_ID"] = os.environ["ENTROPY_ASSIGNMENT_ID"]  # the supervisor finds subprocesses by it
         self._progress, self._cpu = os.environ["ENTROPY_PROGRESS"], (0, 0)
-        self._working = WorkingFiles(os.getcwd()) if os.path.exists(os.path.basename(__file__)) else None  # a pool's own cwd stays
+        self._start = os.getcwd()
+        self._working: WorkingFiles | None = None
+        self._changes: Changes | None = None
         # These are imported here because other jobs do not need them, and before the project can hide them.
         self._base64, self._json, self._resource = map(__import__, ("base64", "json", "resource"))
         self._setenv = variable_setter()
@@ -484,7 +536,10 @@ class Server(Interpreter):
         """Runs calls until the supervisor closes the socket."""
         limit = int(os.environ.get("ENTROPY_POOL_CALLS", "0"))
         for count, line in enumerate(self._requests, 1):
-            reply = self._call(self._json.loads(line))
+            request = self._json.loads(line)
+            if count == 1:
+                self._watch(request.get("own_files", False))
+            reply = self._call(request)
             for stream in (sys.__stdout__, sys.__stderr__):
                 if stream and not stream.closed:
                     stream.flush()
@@ -492,10 +547,22 @@ class Server(Interpreter):
                 os.remove(self._progress)
             self._reply({**reply, **self._usage(), "last": count == limit or not self.initialized})
 
+    def _watch(self, own_files: bool) -> None:
+        """Begins to look for the files that calls write."""
+        workdir = self._start if os.path.exists(os.path.join(self._start, os.path.basename(__file__))) else None  # a pool's own cwd stays
+        home = os.environ.get("HOME", "")
+        if own_files:
+            self._changes = Changes(workdir, home if home.endswith("/.home") else None)  # only a temporary home is kept
+        elif workdir:
+            self._working = WorkingFiles(workdir)
+
     def _initialize(self) -> None:
         super()._initialize()
         if self._working:
             self._working.written()  # the initializer's files, such as a downloaded model, are no call's results
+        if self._changes:
+            self._watch(own_files=True)
+            self._start = os.getcwd()
 
     def _call(self, request: dict[str, Any]) -> dict[str, Any]:
         for name, key in (("ENTROPY_JOB_ID", "job"), ("ENTROPY_ASSIGNMENT_ID", "assignment"), ("ENTROPY_ATTEMPT", "attempt")):
@@ -504,11 +571,15 @@ class Server(Interpreter):
             self._receive(request["files"])
         with io.BytesIO(self._base64.b64decode(request["call"])) if request["call"] else open(_data_files[LARGE_CALL], "rb") as file:
             outcome = (*self.run(file), self._working and self._working.keep(self.artifacts), self.report())
-        if sum(map(len, outcome[0])) <= INLINE and len(result := pickle.dumps(outcome, PROTOCOL)) <= INLINE:
+        if self.retries:
+            self.save(outcome)
+        if self._changes:
+            os.chdir(self._start)
+        elif sum(map(len, outcome[0])) <= INLINE and len(result := pickle.dumps(outcome, PROTOCOL)) <= INLINE:
             return {"result": self._base64.b64encode(result).decode()}
         pieces = _Pieces()
         pickle.dump(outcome, pieces, PROTOCOL)
-        return {"pieces": pieces}
+        return {"pieces": pieces, "wrote": bool(self._changes and self._changes.any())}
 
     def _receive(self, files: list[dict[str, Any]]) -> None:
         """Replaces the data files. Those that the last call had too are not sent again."""

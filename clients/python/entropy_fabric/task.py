@@ -6,22 +6,12 @@ import inspect
 import sys
 import threading
 import time
-from typing import Any, Callable, Dict, Mapping, NamedTuple, Optional
+from typing import Any, Callable, Dict, Mapping, NamedTuple
 
-from .errors import EntropyError
+from .errors import Failure
 from .values import Duration, seconds
 
 KEPT = 16 << 10  # bytes of output that one report carries
-
-
-class Failure(EntropyError):
-    """Raised by a handler to fail the attempt. ``kind`` is a word that failures are counted by;
-    ``final`` prevents further attempts; ``retry_after`` delays the next attempt."""
-
-    def __init__(self, message: str, kind: str = "error", final: bool = False, retry_after: Optional[Duration] = None) -> None:
-        super().__init__(message, code=kind)
-        self.args = message, kind, final, retry_after
-        self.final, self.retry_after = final, retry_after
 
 
 class Stopped(Exception):

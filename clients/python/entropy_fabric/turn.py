@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from .errors import InvalidRequest
+from .errors import InvalidRequest, JobFailed, Rejected, with_code
 from .ids import new_id
 from .lossless import encode, snapshot
 from .values import Duration, seconds
@@ -29,7 +29,8 @@ class Ended(NamedTuple):
     id: str
     state: str
     message: str  # why it failed or was refused
-    result: Any  # what its Go handler or its executor returned
+    result: Any  # what its function, Go handler or executor returned
+    error: JobFailed | None = None  # unless it has succeeded; it has the code and details of the child's own error
 
 
 class Returned(NamedTuple):
@@ -39,6 +40,7 @@ class Returned(NamedTuple):
     name: str
     body: Any
     reason: str
+    error: Rejected | None = None  # it has the code and details of the recipient's own error
 
 
 class Turn:
@@ -60,14 +62,21 @@ class Turn:
         """The child whose end caused this turn. Such a turn gets the message None, and must read this."""
         self._unseen.discard("ended")
         end = self._message.get("ended")
-        return Ended(end["id"], end["state"], end.get("message", ""), end.get("result")) if end else None
+        if not end:
+            return None
+        message = end.get("message", "")
+        error = None if end["state"] == "succeeded" else with_code(JobFailed(message, code=end["state"]), end.get("error"))
+        return Ended(end["id"], end["state"], message, end.get("result"), error)
 
     @property
     def returned(self) -> Returned | None:
         """The failed send that caused this turn. Such a turn gets the message None, and must read this."""
         self._unseen.discard("returned")
         send = self._message.get("returned")
-        return Returned(send["to"]["kind"], send["to"]["name"], send["body"], send["reason"]) if send else None
+        if not send:
+            return None
+        error = with_code(Rejected(send["reason"]), send.get("error"))
+        return Returned(send["to"]["kind"], send["to"]["name"], send["body"], send["reason"], error)
 
     def send(self, kind: str, name: str, body: Any) -> None:
         """Sends a message to a named actor. Messages to one recipient arrive in order, and their replies are discarded."""
@@ -79,13 +88,19 @@ class Turn:
         message = {} if body is None else {"body": snapshot("message", body), "delay": f"{max(seconds(delay), 0):.3f}s"}
         self._record({"timer": _check_name("a timer", name), **message})
 
-    def start(self, command: Iterable[Word] | None = None, **job: Unpack[JobKeywords]) -> str:
+    def start(self, command: Iterable[Word] | Callable[..., object] | None = None, *args: Any, **job: Unpack[JobKeywords]) -> str:
         """Starts a child job as ``Client.submit`` does, and returns its ID. A later turn gets its end or refusal in ``ended``.
-        A command gets the actor's files and environment, unless you pass ``project``, ``setup``, ``image`` or ``cwd``."""
-        from .named import child_spec  # slow to import, and most actors start no jobs
+        A command gets the actor's files and environment, unless you pass ``project``, ``setup``, ``image`` or ``cwd``.
 
+        In place of a command, pass a function of the kind's program, and its arguments. The child runs the program again, with
+        the kind's variables and secrets, and calls the function when it reaches ``serve``."""
+        from .named import child_spec, function_spec  # slow to import, and most actors start no jobs
+
+        if args and not callable(command):
+            raise TypeError("only a function takes arguments; put those of a command into its list")
+        spec = function_spec(self._transport, command, args, job) if callable(command) else child_spec(self._transport, command, job)
         child = new_id()
-        self._record({"start": child, "spec": json.loads(encode("job", child_spec(self._transport, command, job), MAX_EFFECT_BYTES))})
+        self._record({"start": child, "spec": json.loads(encode("job", spec, MAX_EFFECT_BYTES))})
         return child
 
     def request(self, command: str, args: Mapping[str, Any] | None = None, *, entity_id: str = "", approval: bool = False,

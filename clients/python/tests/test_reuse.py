@@ -353,10 +353,5 @@ class Reuse(unittest.TestCase):
     def test_refusals(self) -> None:
         self.assertRaisesRegex(InvalidRequest, "image cannot reuse", self.pool, image="python")
         self.assertRaisesRegex(InvalidRequest, "checkpoint cannot reuse", self.pool, checkpoint=True)
-        self.assertRaisesRegex(TypeError, "requires reuse", self.pool, reuse=False, max_workers=1)
+        self.assertRaisesRegex(TypeError, "needs a pool that reuses", self.pool, reuse=False, max_workers=1)
         self.assertRaises(ValueError, self.pool, max_tasks_per_child=0)
-
-    def test_a_pool_without_reuse_suggests_it_once(self) -> None:
-        with self.assertLogs("entropy_fabric", "WARNING") as logs:
-            list(self.pool(reuse=False).map(abs, range(pool.HINT_AFTER + 2)))
-        self.assertEqual(["reuse=True" in line for line in logs.output], [True])

@@ -197,6 +197,41 @@ def shop(turn, outputs, m):
 ef.current().serve(shop, [])
 """
 
+FUNCTIONS = """
+import os, entropy_fabric as ef
+
+class NoFunds(ef.Rejected): pass
+
+def add(a, b): return {"sum": a + b, "unit": os.environ["UNIT"]}
+async def later(): return "later"
+def flaky(): return 1 / (int(os.environ["ENTROPY_ATTEMPT"]) - 1)
+def broken(): return {}["key"]
+def refuses(): raise NoFunds("too little", details={"attempt": os.environ["ENTROPY_ATTEMPT"]})
+def odd(): return {os.environ["ENTROPY_ATTEMPT"]}
+
+def caller(turn, seen, m):
+    if end := turn.ended:
+        seen.append([isinstance(end.error, NoFunds), end.error.code, end.error.details, end.message] if end.error else end.result)
+    elif turn.returned:
+        seen.append([isinstance(turn.returned.error, NoFunds), turn.returned.error.details])
+    elif m == "refuse":
+        raise NoFunds("too little", details={"missing": 5})
+    elif m == "send":
+        turn.send("caller", "other", "refuse")
+    elif m == "lambda":
+        turn.start(lambda: 1)
+    elif m:
+        turn.start(globals()[m[0]], *m[1:], retry={"max_attempts": 2, "backoff": "1ms"})
+    return seen
+
+ef.current().serve(caller, [])
+"""
+
+
+class NoFunds(ef.Rejected):
+    def __init__(self, missing, currency):
+        super().__init__(f"{missing} {currency} are missing")
+
 
 class Cluster(unittest.TestCase):
     @classmethod
@@ -243,6 +278,27 @@ class Cluster(unittest.TestCase):
         while len(outputs := actor.ask(None, PATIENCE)) < 2:
             self.assertLess(time.monotonic(), end, outputs)
         self.assertEqual(outputs, ["", "40\n"])
+
+    def test_a_turn_gets_the_value_or_the_error_of_a_function(self):
+        self.client.define("caller", [sys.executable, "-Bc", FUNCTIONS], env={"PYTHONPATH": LIBRARY, "UNIT": "m"})
+        for message, want in (
+            (["add", 1, 2], {"sum": 3, "unit": "m"}),
+            (["later"], "later"),
+            (["flaky"], 1.0),
+            (["broken"], [False, "failed", None, "KeyError: 'key'"]),
+            (["refuses"], [True, "NoFunds", {"attempt": "1"}, "too little"]),
+            (["odd"], [False, "failed", None, mock.ANY]),
+            ("send", [True, {"missing": 5}]),
+        ):
+            actor, end = self.client.actor("caller", message[0]), time.monotonic() + PATIENCE
+            actor.send(message)
+            while not (seen := actor.ask(None, PATIENCE)):
+                self.assertLess(time.monotonic(), end, message)
+            self.assertEqual(seen, [want])
+        self.assertRaisesRegex(ef.TurnFailed, "top level", actor.ask, "lambda", PATIENCE)
+        with self.assertRaises(NoFunds) as caught:
+            actor.ask("refuse", PATIENCE)
+        self.assertEqual((caught.exception.code, caught.exception.details), ("NoFunds", {"missing": 5}))
 
     def test_the_largest_state(self):
         self.define("large")

@@ -3,7 +3,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"log"
 	"os"
 	"os/signal"
@@ -25,6 +24,8 @@ var (
 	orders  = job.DefineActor[order, video]("order")
 	encode  = job.Define[video, video]("encode")
 	publish = job.DefineAction[video, string]("publish", job.Approval())
+
+	errPlaced = &job.Error{Code: "AlreadyPlaced", Message: "the order was already placed"}
 )
 
 // advance runs for each message, and for the end of each child. A message without a file only asks for the state.
@@ -39,7 +40,7 @@ func advance(t *job.Turn, o *order, m video) (any, error) {
 		o.Step, o.URL, problem = "published", published.Out, published.Err
 	} else if m.File != "" {
 		if o.Step != "" {
-			return nil, job.Permanent(errors.New("the order was already placed"))
+			return nil, job.Permanent(errPlaced)
 		}
 		encode.StartIn(t, m)
 		o.Step = "encoding"

@@ -17,8 +17,11 @@ import (
 // PoolResult is the artifact in which a Python pool's call returns its value.
 const PoolResult = "entropy-result.pickle"
 
+// ChildResult is the artifact in which the child of a named actor returns its value or its error.
+const ChildResult = "entropy-result.json"
+
 // poolFiles are the artifacts of a call that are not the user's files.
-var poolFiles = []string{PoolResult, "entropy-raised"}
+var poolFiles = []string{PoolResult, ChildResult, "entropy-raised"}
 
 // ArtifactAttempt returns the attempt whose artifacts stand for a job: 0 for the result of a successful job, and otherwise
 // the newest attempt that has any.

@@ -67,7 +67,7 @@ type Inheritance struct {
 // Reply is the answer to one message.
 type Reply struct {
 	Number   uint64          `json:"number"`
-	Body     json.RawMessage `json:"body,omitempty"` // nil means null
+	Body     json.RawMessage `json:"body,omitempty"` // nil means null; of a rejection, its code and details
 	Rejected string          `json:"rejected,omitempty"`
 	Failed   bool            `json:"failed,omitempty"`  // Rejected is the error of the turn, and the message's key is free again
 	Version  uint64          `json:"version,omitempty"` // of the event that holds a rejected message

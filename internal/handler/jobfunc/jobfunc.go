@@ -4,6 +4,7 @@ package jobfunc
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 
 	"github.com/entropy-fabric/entropy/internal/handler"
@@ -14,8 +15,9 @@ import (
 // instructions (a [job.Verdict]), Call converts it to the equivalent error of package handler.
 func Call(ctx context.Context, do job.Func, r *job.Run) (any, error) {
 	result, err := do(r.With(ctx), r)
+	snoozes := false
 	if v, ok := errors.AsType[*job.Verdict](err); ok {
-		switch {
+		switch snoozes = v.Snooze; {
 		case v.Permanent:
 			err = handler.Permanent(err)
 		case v.Snooze:
@@ -23,6 +25,10 @@ func Call(ctx context.Context, do job.Func, r *job.Run) (any, error) {
 		case v.After > 0:
 			err = handler.RetryAfter(err, v.After)
 		}
+	}
+	if coded, ok := errors.AsType[*job.Error](err); ok && !snoozes {
+		value, _ := json.Marshal(coded) // nil if the program has set invalid details itself
+		err = handler.WithValue(err, value)
 	}
 	return result, err
 }

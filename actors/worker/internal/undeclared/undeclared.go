@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
@@ -51,6 +52,15 @@ func SaveList(d workspace.Dir, plan *workspace.Plan, inputs []entropy.Input, as 
 		}
 	}
 	return true, writeList(d, &list)
+}
+
+// Move moves the working directory and its list to another workspace, whose own working directory must be empty. The first
+// must not be mounted.
+func Move(from, to workspace.Dir) error {
+	if err := syscall.Rename(from.Scratch(), to.Scratch()); err != nil { // os.Rename does not replace a directory
+		return os.NewSyscallError("rename", err)
+	}
+	return os.Rename(from.Path()+listFile, to.Path()+listFile)
 }
 
 // Snapshot copies the changes of a running job into an empty directory; see [jobcopy.WriteSnapshot].

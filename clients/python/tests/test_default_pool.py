@@ -1,0 +1,99 @@
+"""A pool at default settings reuses its interpreters, and otherwise behaves like one that does not."""
+
+import importlib
+import os
+import pathlib
+import sys
+import tempfile
+import unittest
+
+from fabric import PATIENCE, Fabric
+
+import entropy_fabric as ef
+
+WORK = """
+import asyncio, os, pathlib
+def change(code): exec(code)
+def look(): return sorted(name for name in os.listdir() if not name.startswith(("entropy", "__"))), open("given.txt").read()
+async def loop(n): await asyncio.sleep(0); return n, id(asyncio.get_running_loop())
+def flaky(until):
+    if int(os.environ["ENTROPY_ATTEMPT"]) < until: raise ConnectionResetError("attempt " + os.environ["ENTROPY_ATTEMPT"])
+    return until
+"""
+
+
+class DefaultPool(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.lab = Fabric(slots=1)
+        cls.addClassCleanup(cls.lab.stop)
+        cls.client, cls.project = cls.lab.client(), cls.lab.home / "project"
+        cls.project.mkdir()
+        (cls.project / "usual.py").write_text(WORK)
+        (cls.project / "given.txt").write_text("given")
+        (cls.project / "old.txt").write_text("old")
+        sys.path.insert(0, str(cls.project))
+        cls.addClassCleanup(sys.path.remove, str(cls.project))
+        cls.work = importlib.import_module("usual")
+
+    def pool(self, **keywords):
+        made = self.client.pool(python=sys.executable, **{"project": self.project, **keywords})
+        self.addCleanup(made.shutdown, cancel_futures=True)
+        return made
+
+    def fetched(self, job):
+        with tempfile.TemporaryDirectory() as directory:
+            job.wait(PATIENCE).fetch(directory)
+            files = (path for path in pathlib.Path(directory).rglob("*") if path.is_file())
+            return {name: path.read_text() for path in files if not (name := str(path.relative_to(directory))).startswith(".entropy")}
+
+    def test_only_fresh_starts_an_interpreter_for_each_call(self):
+        for keywords, processes in ({}, 1), ({"fresh": True}, 3), ({"reuse": False}, 3), ({"artifacts": ["given.txt"]}, 3):
+            calls = self.pool(**keywords)
+            self.assertEqual(len({calls.submit(os.getpid).result(PATIENCE) for _ in range(3)}), processes, keywords)
+
+    def test_each_call_has_its_own_files(self):
+        changes = {
+            "open('new.txt', 'w').write('a')": {"new.txt": "a"},
+            "os.makedirs('d/e'); open('d/e/f', 'w').write('b'); os.chdir('d')": {"d/e/f": "b"},
+            "open('given.txt', 'w').write('other'); 1 / 0": {"given.txt": "other"},
+            "os.rename('old.txt', 'moved.txt')": {"moved.txt": "old"},
+            "open('half.txt', 'w').write('c'); os._exit(3)": {"half.txt": "c"},
+            "open(os.environ['ENTROPY_ARTIFACT_DIR'] + '/kept', 'w').write('d')": {"kept": "d"},
+            "os.chdir('/')": {},
+        }
+        for keywords in {}, {"fresh": True}, {"project": None, "inputs": list(self.project.glob("*.*"))}:
+            calls = self.pool(retry={"max_attempts": 1}, **keywords)
+            for code, want in changes.items():
+                with self.subTest(code, **keywords):
+                    self.assertEqual(self.fetched(calls.submit(self.work.change, code).job), want)
+                    self.assertEqual(calls.submit(self.work.look).result(PATIENCE), (["given.txt", "old.txt", "usual.py"], "given"))
+
+    def test_a_call_is_stored_when_submit_returns(self):
+        future = self.pool().submit(abs, -3)
+        self.lab.kill()
+        self.lab.start()
+        self.assertEqual((self.client.job(future.job.id).wait(PATIENCE).state, future.result(PATIENCE)), ("succeeded", 3))
+
+    def test_the_record_has_neither_arguments_nor_result(self):
+        future = self.pool().submit(str.upper, "a patient's name")
+        self.assertEqual(future.result(PATIENCE), "A PATIENT'S NAME")
+        record = future.job.refresh().info
+        self.assertEqual((record.get("result"), record["spec"].get("env", {}).get("ENTROPY_CALL")), (None, None))
+        self.lab.entropy("files", "rm", future.job.id, "--yes")
+        self.assertRaises(ef.EntropyError, self.client.job(future.job.id).read, "entropy-result.pickle")
+
+    def test_async_functions_share_a_loop(self):
+        (a, first), (b, second) = self.pool().map(self.work.loop, [1, 2], timeout=PATIENCE)
+        self.assertEqual((a, b, first), (1, 2, second))
+        self.assertEqual(self.pool(fresh=True).submit(self.work.loop, 3).result(PATIENCE)[0], 3)
+
+    def test_retry_on(self):
+        for keywords in {}, {"fresh": True}, {"reuse": True}:
+            with self.subTest(**keywords):
+                calls = self.pool(retry_on=OSError, retry={"max_attempts": 2, "backoff": "1ms"}, **keywords)
+                self.assertEqual(calls.submit(self.work.flaky, 2).result(PATIENCE), 2)
+                self.assertRaisesRegex(ConnectionResetError, "attempt 2", calls.submit(self.work.flaky, 3).result, PATIENCE)
+                other = calls.submit(int, "x")
+                self.assertEqual((type(other.exception(PATIENCE)), other.job.refresh().info["attempt"]), (ValueError, 1))
+        self.assertRaisesRegex(TypeError, "exception class", self.pool, retry_on="OSError")
