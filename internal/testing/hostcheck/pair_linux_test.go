@@ -40,8 +40,11 @@ func TestPair(t *testing.T) {
 // When the primary is killed, nothing acknowledged is lost. A running job, an actor, a worker, a client and an executor
 // all continue without intervention.
 func primaryKilled(t *testing.T) {
-	p := newPairLab(t, true, "")
+	p := wiredPairLab(t, true, "")
+	p.startAlone()
+	// Nothing acknowledges these files. If they were added to a pair, an unplanned failover could leave them behind.
 	p.Sh("mkdir a/store/old; cd a/store/old; seq %d | xargs touch", testenv.Count(3000, 30_000))
+	p.addStandby()
 	p.until(`head -c 20000000 /dev/urandom >large; echo sesame | entropy secret set word &&
 		(umask 077; entropy token create --role admin >gone.token) && entropy jobs --token-file gone.token && entropy token revoke $(cut -d_ -f3 gone.token) &&
 		echo '{"ts":"2026-01-31T16:42:00Z","event_type":"paid","entity_id":"order:7"}' | entropy import - &&

@@ -57,8 +57,16 @@ func wiredPairLab(t *testing.T, witness bool, flags string) *pairLab {
 }
 
 func (p *pairLab) form() {
+	p.startAlone()
+	p.addStandby()
+}
+
+func (p *pairLab) startAlone() {
 	p.up("a")
 	p.running["a"].URL()
+}
+
+func (p *pairLab) addStandby() {
 	p.Sh("cp a/admin.token a/worker.token .")
 	p.up("w1", "b")
 	p.paired()
