@@ -508,7 +508,7 @@ const (
 //		ExitCode  *int            // the command's exit code, or nil if there is none
 //		Signal    string          // the signal that killed the command, if any
 //		Artifacts []Artifact      // the files that the job produced; read them with Service.OpenArtifact
-//		Result    json.RawMessage // what a Go handler or a pool's call returned, at most MaxResult bytes
+//		Result    json.RawMessage // what a Go handler or a pool's call returned, or its last error's code and details
 //
 //		Checkpoints       []jobs.Checkpoint // most recent checkpoints, oldest first; cleared on success
 //		CheckpointRefused string            // reason for the first refusal since the last saved checkpoint

@@ -30,7 +30,7 @@ func codeOf(err error) string {
 }
 
 func TestCodeReachesCaller(t *testing.T) {
-	charge, pay := job.Define[string, int]("charge"), job.DefineAction[string, int]("pay")
+	charge, pay := job.Define[string, int]("charge"), job.DefineAction[struct{}, int]("pay")
 	refuse := func(_ context.Context, how string) (int, error) {
 		switch how {
 		case "plain":
@@ -44,7 +44,7 @@ func TestCodeReachesCaller(t *testing.T) {
 	serve := shop.Serve(func(turn *job.Turn, seen *[]string, m string) (any, error) {
 		if end, ok := charge.Ended(turn); ok {
 			*seen = append(*seen, codeOf(end.Err))
-			pay.StartIn(turn, "action")
+			pay.StartIn(turn, struct{}{})
 		} else if end, ok := pay.Ended(turn); ok {
 			*seen = append(*seen, codeOf(end.Err))
 		} else if m == "child" {
@@ -57,7 +57,8 @@ func TestCodeReachesCaller(t *testing.T) {
 	})
 	synctest.Test(t, func(t *testing.T) {
 		ctx, actor := t.Context(), shop.Named("a")
-		lab := entropytest.Serve(t, serve, charge.Handle(refuse), entropytest.Execute(pay, refuse))
+		executor := entropytest.Execute(pay, func(ctx context.Context, _ struct{}) (int, error) { return refuse(ctx, "action") })
+		lab := entropytest.Serve(t, serve, charge.Handle(refuse), executor)
 		for _, how := range []string{"permanent", "last"} {
 			if _, err := charge.Run(ctx, lab, how); codeOf(err) != `funds "`+how+`"` {
 				t.Errorf("a handler's %s error: %s", how, codeOf(err))
@@ -81,7 +82,7 @@ func TestCodeReachesCaller(t *testing.T) {
 }
 
 func TestDetailsThatCannotBeSentKeepTheCode(t *testing.T) {
-	for want, details := range map[string]any{"at most 32768": strings.Repeat("x", 40_000), "unexported": struct{ n int }{1}} {
+	for want, details := range map[string]any{"at most 32768": strings.Repeat("x", 40_000), "would be lost": struct{ n int }{1}} {
 		if err := errFunds.With(details); !errors.Is(err, errFunds) || err.Details != nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want a message with %q", err, want)
 		}

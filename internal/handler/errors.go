@@ -14,7 +14,7 @@ type exitError struct {
 	permanent bool
 	snooze    bool
 	after     time.Duration
-	value     []byte // see WithValue
+	value     string // see WithValue
 }
 
 func (e *exitError) Unwrap() error { return e.error }
@@ -45,7 +45,7 @@ func RetryAfter(err error, d time.Duration) error {
 
 // WithValue marks an error with the JSON value that the job gets as its result if it fails with this error.
 func WithValue(err error, value []byte) error {
-	return mark(err, func(e *exitError) { e.value = value })
+	return mark(err, func(e *exitError) { e.value = string(value) })
 }
 
 // Snooze wraps an error so that the attempt does not count toward the retry limit, and the next one starts after d.

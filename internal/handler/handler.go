@@ -103,8 +103,8 @@ func fail(c *jobs.Completion, err error) {
 	code := 1
 	if e, ok := errors.AsType[*exitError](err); ok {
 		code, c.Permanent, c.Snooze, c.RetryAfter = e.code, e.permanent, e.snooze, entropy.Duration(max(e.after, 0))
-		if len(e.value) <= jobs.MaxResult {
-			c.Result = e.value
+		if e.value != "" && len(e.value) <= jobs.MaxResult {
+			c.Result = []byte(e.value)
 		}
 	}
 	c.Outcome, c.Reason, c.ExitCode, c.Message = jobs.OutcomeFailed, entropy.ReasonExit, &code, Cut(err.Error())
