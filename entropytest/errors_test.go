@@ -81,6 +81,19 @@ func TestCodeReachesCaller(t *testing.T) {
 	})
 }
 
+func TestHandlerDoesNotRoundIntegers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		echo := job.Define[map[string]any, map[string]any]("echo")
+		lab := entropytest.Serve(t, echo.Handle(func(_ context.Context, m map[string]any) (map[string]any, error) { return m, nil }))
+		if out, err := echo.Run(t.Context(), lab, map[string]any{"id": 1<<60 + 1}); err == nil || !strings.Contains(err.Error(), "would be rounded") {
+			t.Errorf("got %v, %v", out, err)
+		}
+		if out, err := echo.Run(t.Context(), lab, map[string]any{"large": 1e20, "micros": 1<<52 + 1}); err != nil || out["large"] != 1e20 {
+			t.Errorf("got %v, %v", out, err)
+		}
+	})
+}
+
 func TestDetailsThatCannotBeSentKeepTheCode(t *testing.T) {
 	for want, details := range map[string]any{"at most 32768": strings.Repeat("x", 40_000), "would be lost": struct{ n int }{1}} {
 		if err := errFunds.With(details); !errors.Is(err, errFunds) || err.Details != nil || !strings.Contains(err.Error(), want) {

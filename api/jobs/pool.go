@@ -11,8 +11,8 @@ import (
 type Pool struct {
 	ID         string `json:"id"`                    // chosen by the client
 	MaxRunning int    `json:"max_running,omitempty"` // how many of the pool's calls may run at once; 0 means no limit
-	// OwnFiles gives each call the files of an ordinary job. A call that changes the working directory ends its interpreter,
-	// and has those changes. Its result is an artifact.
+	// OwnFiles gives each call the files of an ordinary job. If a call leaves anything behind, the interpreter exits
+	// instead of replying, and the call ends as an ordinary job does. Its result is an artifact.
 	OwnFiles bool `json:"own_files,omitempty"`
 }
 

@@ -10,17 +10,15 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 )
 
-// takeFiles gives a call the files of its interpreter, which has exited, as if the call had been an ordinary job. Those are
-// the artifacts of a call that did not return and, with jobs.Pool.OwnFiles, the changes to the working directory.
-func (w *warmCall) takeFiles(x *spool.Exit, i *interpreter, returned bool) error {
+// takeFiles gives a call the files of its interpreter, which has exited without a reply, as if the call had been an ordinary
+// job. Those are the artifacts and, with jobs.Pool.OwnFiles, the changes to the working directory.
+func (w *warmCall) takeFiles(x *spool.Exit, i *interpreter) error {
 	from, to := i.place.dir, w.place.dir
 	s := results{e: w.e, item: &i.item, place: &i.place, directory: &i.directory, stop: &i.stopState}
 	own := spool.Exit{Completion: x.Completion}
 	own.Completion.AssignmentID = i.item.Assignment.AssignmentID // it names the temporary home
-	if !returned {
-		if err := s.collect(&own); err != nil {
-			return workerFault(err)
-		}
+	if err := s.collect(&own); err != nil {
+		return workerFault(err)
 	}
 	if w.item.Assignment.Spec.Pool.OwnFiles {
 		s.listUndeclared(&own, i.prepared)

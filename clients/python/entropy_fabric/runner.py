@@ -344,23 +344,26 @@ class WorkingFiles:
         return names[0] if names else None
 
 
-class Changes:
-    """Notices whether a call has changed anything that an ordinary job would keep."""
+class Leftovers:
+    """Notices whether a call has left anything that an ordinary job would keep or wait for."""
 
-    def __init__(self, workdir: str | None, home: str | None) -> None:
-        self._roots, self._home, self._notifications = [root for root in (workdir, home) if root], home, Notifications()
+    def __init__(self, workdir: str | None, home: str | None, artifacts: str) -> None:
+        self._roots, self._home, self._notifications = [root for root in (workdir, home, artifacts) if root], home, Notifications()
+        self._raised = os.path.join(artifacts, RAISED)
         self._stamps = self._scan(self._roots)
+        self._fcntl = __import__("fcntl")
+        self._elsewhere: set[tuple[int, int]] = set()  # files that are open for writing, but not below the roots
 
     def _scan(self, paths: Iterable[str]) -> dict[str, object]:
         stamps: dict[str, object] = {}
         for path in paths:
             directory, name = os.path.split(path)
-            if name == "__pycache__" or directory == self._home and name.startswith("."):
+            if name == "__pycache__" or path == self._raised or directory == self._home and name.startswith("."):
                 continue
             try:
                 info = os.lstat(path)
                 if not stat.S_ISDIR(info.st_mode):
-                    stamps[path] = info.st_ino, info.st_size, info.st_mode, info.st_mtime_ns
+                    stamps[path] = info.st_dev, info.st_ino, info.st_size, info.st_mode, info.st_mtime_ns
                     continue
                 stamps[path] = info.st_mode
                 self._notifications.watch(path)
@@ -370,12 +373,41 @@ class Changes:
         return stamps
 
     def any(self) -> bool:
-        """Reports whether anything differs from the start."""
+        """Reports whether the interpreter must exit to complete the call."""
+        return self._changed() or self._writing() or _has_threads() or _has_subprocess()
+
+    def _writing(self) -> bool:
+        """Reports whether a file is open for writing, because its changes may still be in a buffer."""
+        files = set()
+        for fd in map(int, os.listdir("/dev/fd")):
+            try:
+                if self._fcntl.fcntl(fd, self._fcntl.F_GETFL) & os.O_ACCMODE and stat.S_ISREG((info := os.fstat(fd)).st_mode):
+                    files.add((info.st_dev, info.st_ino))
+            except OSError:  # it is closed by now
+                continue
+        new, self._elsewhere = files - self._elsewhere, files
+        return bool(new) and any(isinstance(stamp, tuple) and stamp[:2] in new for stamp in self._scan(self._roots).values())
+
+    def _changed(self) -> bool:
         paths = self._notifications.changed()
         if paths is None:
             return self._scan(self._roots) != self._stamps
         now = self._scan(paths)
         return any(now.get(path) != self._stamps.get(path) for path in paths)
+
+
+def _has_threads() -> bool:
+    """Reports whether Python would wait for a thread at its exit. Those of asyncio are idle unless a task is left."""
+    threading = sys.modules.get("threading")
+    threads = threading.enumerate() if threading else ()
+    return sum(not thread.daemon and not thread.name.startswith("asyncio_") for thread in threads) > 1
+
+
+def _has_subprocess() -> bool:
+    try:
+        return hasattr(os, "waitid") and os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None
+    except ChildProcessError:
+        return False
 
 
 def _is_taken(directory: str, name: str) -> bool:
@@ -442,6 +474,10 @@ class Interpreter:
         if self._loop is None:
             self._loop = imported("asyncio", "new_event_loop")()
         return self._loop.run_until_complete(value)
+
+    def has_tasks(self) -> bool:
+        """Reports whether an async function has left a task that would continue during the next call."""
+        return self._loop is not None and bool(imported("asyncio", "all_tasks")(self._loop))
 
     def run(self, file: IO[bytes]) -> tuple[list[bytes], object, float]:
         """Returns the results of the calls, the error after them, and the seconds that they took."""
@@ -526,7 +562,7 @@ class Server(Interpreter):
         self._progress, self._cpu = os.environ["ENTROPY_PROGRESS"], (0, 0)
         self._start = os.getcwd()
         self._working: WorkingFiles | None = None
-        self._changes: Changes | None = None
+        self._leftovers: Leftovers | None = None
         # These are imported here because other jobs do not need them, and before the project can hide them.
         self._base64, self._json, self._resource = map(__import__, ("base64", "json", "resource"))
         self._setenv = variable_setter()
@@ -552,7 +588,7 @@ class Server(Interpreter):
         workdir = self._start if os.path.exists(os.path.join(self._start, os.path.basename(__file__))) else None  # a pool's own cwd stays
         home = os.environ.get("HOME", "")
         if own_files:
-            self._changes = Changes(workdir, home if home.endswith("/.home") else None)  # only a temporary home is kept
+            self._leftovers = Leftovers(workdir, home if home.endswith("/.home") else None, self.artifacts)  # only a temporary home is kept
         elif workdir:
             self._working = WorkingFiles(workdir)
 
@@ -560,9 +596,7 @@ class Server(Interpreter):
         super()._initialize()
         if self._working:
             self._working.written()  # the initializer's files, such as a downloaded model, are no call's results
-        if self._changes:
-            self._watch(own_files=True)
-            self._start = os.getcwd()
+        self._start = os.getcwd()
 
     def _call(self, request: dict[str, Any]) -> dict[str, Any]:
         for name, key in (("ENTROPY_JOB_ID", "job"), ("ENTROPY_ASSIGNMENT_ID", "assignment"), ("ENTROPY_ATTEMPT", "attempt")):
@@ -571,15 +605,16 @@ class Server(Interpreter):
             self._receive(request["files"])
         with io.BytesIO(self._base64.b64decode(request["call"])) if request["call"] else open(_data_files[LARGE_CALL], "rb") as file:
             outcome = (*self.run(file), self._working and self._working.keep(self.artifacts), self.report())
-        if self.retries:
+        if self.retries or self._leftovers and (self._leftovers.any() or self.has_tasks()):
             self.save(outcome)
-        if self._changes:
+            sys.exit(0)
+        if self._leftovers:
             os.chdir(self._start)
         elif sum(map(len, outcome[0])) <= INLINE and len(result := pickle.dumps(outcome, PROTOCOL)) <= INLINE:
             return {"result": self._base64.b64encode(result).decode()}
         pieces = _Pieces()
         pickle.dump(outcome, pieces, PROTOCOL)
-        return {"pieces": pieces, "wrote": bool(self._changes and self._changes.any())}
+        return {"pieces": pieces}
 
     def _receive(self, files: list[dict[str, Any]]) -> None:
         """Replaces the data files. Those that the last call had too are not sent again."""

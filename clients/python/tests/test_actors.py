@@ -104,7 +104,7 @@ class TestPool(unittest.TestCase):
         pool = self.pool()
         self.assertRaises(work.Empty, list, pool.map(work.empty, range(8), chunksize=4))
         self.assertRaises(work.Empty, pool.submit(work.empty, 2).result, PATIENCE)
-        with self.assertRaisesRegex(JobFailed, "exited before the call returned"):
+        with self.assertRaisesRegex(JobFailed, "exited without returning"):
             pool.submit(work.leave).result(PATIENCE)
 
     def test_a_version_mismatch_is_named_and_not_retried(self):

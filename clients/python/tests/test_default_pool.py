@@ -16,6 +16,12 @@ import asyncio, os, pathlib
 def change(code): exec(code)
 def look(): return sorted(name for name in os.listdir() if not name.startswith(("entropy", "__"))), open("given.txt").read()
 async def loop(n): await asyncio.sleep(0); return n, id(asyncio.get_running_loop())
+def keep_open(name, mode): global FILE; FILE = open(os.path.expandvars(name), mode)
+def write(text): FILE.write(text)
+async def leave_task():
+    async def later(): await asyncio.sleep(0); await asyncio.sleep(0); await asyncio.sleep(0); open("late", "w").close()
+    global TASK; TASK = asyncio.ensure_future(later())
+    return os.getpid()
 def flaky(until):
     if int(os.environ["ENTROPY_ATTEMPT"]) < until: raise ConnectionResetError("attempt " + os.environ["ENTROPY_ATTEMPT"])
     return until
@@ -61,6 +67,8 @@ class DefaultPool(unittest.TestCase):
             "open('half.txt', 'w').write('c'); os._exit(3)": {"half.txt": "c"},
             "open(os.environ['ENTROPY_ARTIFACT_DIR'] + '/kept', 'w').write('d')": {"kept": "d"},
             "os.chdir('/')": {},
+            "import threading as t; t.Thread(target=lambda t=t: (t.main_thread().join(), pathlib.Path('t').write_text('e'))).start()": {"t": "e"},
+            "import subprocess; globals()['P'] = subprocess.Popen('cat; printf f >s', shell=True, stdin=subprocess.PIPE)": {"s": "f"},
         }
         for keywords in {}, {"fresh": True}, {"project": None, "inputs": list(self.project.glob("*.*"))}:
             calls = self.pool(retry={"max_attempts": 1}, **keywords)
@@ -68,6 +76,17 @@ class DefaultPool(unittest.TestCase):
                 with self.subTest(code, **keywords):
                     self.assertEqual(self.fetched(calls.submit(self.work.change, code).job), want)
                     self.assertEqual(calls.submit(self.work.look).result(PATIENCE), (["given.txt", "old.txt", "usual.py"], "given"))
+
+    def test_a_file_that_stays_open_is_complete(self):
+        for name, mode, want in ("rows", "w", {"rows": "x"}), ("old.txt", "a", {"old.txt": "oldx"}), ("$ENTROPY_ARTIFACT_DIR/log", "a", {"log": "x"}):
+            calls = self.pool(initializer=self.work.keep_open, initargs=[name, mode])
+            self.assertEqual([self.fetched(calls.submit(self.work.write, "x").job) for _ in range(2)], [want, want])
+        calls = self.pool(initializer=self.work.keep_open, initargs=["$TMPDIR/scratch", "w"])
+        self.assertEqual(len({calls.submit(os.getpid).result(PATIENCE) for _ in range(3)}), 1)
+
+    def test_a_task_ends_with_its_call(self):
+        calls = self.pool()
+        self.assertNotEqual(calls.submit(self.work.leave_task).result(PATIENCE), calls.submit(os.getpid).result(PATIENCE))
 
     def test_a_call_is_stored_when_submit_returns(self):
         future = self.pool().submit(abs, -3)

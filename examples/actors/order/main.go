@@ -8,6 +8,7 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/job"
 )
@@ -23,7 +24,8 @@ type order struct {
 var (
 	orders  = job.DefineActor[order, video]("order")
 	encode  = job.Define[video, video]("encode")
-	publish = job.DefineAction[video, string]("publish", job.Approval())
+	publish = job.DefineAction[video, string]("publish", job.Approval(),
+		job.WithAction(func(a *actions.ActionSpec) { a.Retry.Max = 5 })) // it is safe to repeat
 
 	errPlaced = &job.Error{Code: "AlreadyPlaced", Message: "the order was already placed"}
 )

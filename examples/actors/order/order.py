@@ -19,7 +19,7 @@ def advance(turn: ef.Turn, order: dict[str, str], m: Any) -> dict[str, str]:
         if end.error:
             order.update(Step="failed", Problem=end.message)
         elif order["Step"] == "encoding":
-            turn.request("publish", {"file": end.result}, approval=True)
+            turn.request("publish", {"file": end.result}, approval=True, retry={"max": 5})  # it is safe to repeat
             order["Step"] = "publishing"
         else:
             order.update(Step="published", URL=end.result)

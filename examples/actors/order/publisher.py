@@ -1,4 +1,6 @@
-"""The executor of the action publish. It only appends each file's name to a list."""
+"""The executor of the action publish. It only writes each file's name into the directory published."""
+
+from pathlib import Path
 
 from entropy_fabric import Executor, Task
 
@@ -8,8 +10,8 @@ executor = Executor("publisher", token_file="publisher.token")
 @executor.command
 def publish(task: Task, file: str) -> str:
     """publishes a video"""
-    with open("published.txt", "a") as published:
-        print(file, file=published)
+    Path("published").mkdir(exist_ok=True)
+    Path("published", task.action_id).write_text(file + "\n")  # an attempt after a crash has the same ID
     return f"https://videos.example/{file}"
 
 

@@ -11,7 +11,9 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -47,7 +49,10 @@ func Unmarshal[T any](encoded json.RawMessage, into *T) error {
 			err = json.Unmarshal(encoded, into)
 		}
 	}
-	if err == nil || IsUnknownField(err) {
+	if err == nil {
+		return checkIntegers(encoded, new(T))
+	}
+	if IsUnknownField(err) {
 		return err
 	}
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
@@ -55,6 +60,24 @@ func Unmarshal[T any](encoded json.RawMessage, into *T) error {
 		return fmt.Errorf("%s is a JSON %s that does not fit %v", cmp.Or(e.Field, "the value"), found, e.Type)
 	}
 	return fmt.Errorf("a value has the wrong format (%T)", err)
+}
+
+var (
+	longNumber = regexp.MustCompile(`[-:,\[\s]\d{16}|^\d{16}`)
+	errRounded = errors.New("an integer in an interface would be rounded; keep it in a field of an integer type")
+)
+
+// checkIntegers fails if decoding into a value of into's type rounds an integer.
+func checkIntegers(encoded json.RawMessage, into any) error {
+	if !longNumber.Match(encoded) {
+		return nil
+	}
+	d := json.NewDecoder(bytes.NewReader(encoded))
+	d.UseNumber()
+	if d.Decode(into) == nil && errors.Is(lossCheck{numbers: true}.value(reflect.ValueOf(into)), errRounded) {
+		return errRounded
+	}
+	return nil
 }
 
 func decodeStrictly(encoded json.RawMessage, into any) error {
@@ -84,7 +107,7 @@ func (c lossCheck) value(v reflect.Value) (err error) {
 		}
 	case reflect.Interface:
 		if c.numbers && overflowsFloat(v.Elem()) {
-			return errors.New("an integer in an interface would be rounded; keep it in a field of an integer type")
+			return errRounded
 		}
 		return c.value(v.Elem())
 	case reflect.Pointer:
@@ -132,6 +155,10 @@ var marshalers = []reflect.Type{reflect.TypeFor[json.Marshaler](), reflect.TypeF
 
 // overflowsFloat reports whether v is an integer outside the range in which a float64 is exact.
 func overflowsFloat(v reflect.Value) bool {
+	if v.IsValid() && v.Type() == reflect.TypeFor[json.Number]() {
+		f, _ := strconv.ParseFloat(v.String(), 64)
+		return !strings.ContainsAny(v.String(), ".eE") && strconv.FormatFloat(f, 'f', -1, 64) != v.String()
+	}
 	const exact = 1 << 53
 	return v.CanInt() && (v.Int() > exact || v.Int() < -exact) || v.CanUint() && v.Uint() > exact
 }
