@@ -502,12 +502,12 @@ func (r *run) wait(c *jobs.Completion) error {
 }
 
 // linger ends the commands beside the run, and lets the processes that have outlived the leader finish.
-// A container's processes end with its first one, and an interpreter has already delivered its results.
+// A container's processes end with its first one. An interpreter has already delivered its results, except with jobs.Pool.OwnFiles.
 func (r *run) linger() (l lingering) {
 	r.mu.Lock()
 	r.leaderless = true
 	r.endExecutions()
-	r.lingers = r.reason == "" && r.box == nil && r.stdin == nil && r.tree.outlived()
+	r.lingers = r.reason == "" && r.box == nil && (r.stdin == nil || r.item.Assignment.Spec.Pool.OwnFiles) && r.tree.outlived()
 	r.mu.Unlock()
 	if !r.lingers {
 		return l

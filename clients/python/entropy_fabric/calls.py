@@ -63,7 +63,7 @@ class Options(NamedTuple):
             if value is not None and (not isinstance(value, int) or value < 1):
                 raise ValueError(f"{name} must be an integer of at least 1")
             if value is not None and self.fresh:
-                raise TypeError(f"{name} needs a pool that reuses its interpreters, so one without fresh, image, checkpoint, actor or artifacts")
+                raise TypeError(f"{name} needs a pool that reuses its interpreters; remove fresh, image, checkpoint, actor or artifacts")
         if self.fresh and self.shared:
             raise TypeError("a pool cannot have both fresh=True and reuse=True")
         if not all(isinstance(kind, type) and issubclass(kind, Exception) for kind in self.retry_on):

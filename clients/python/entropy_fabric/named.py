@@ -129,7 +129,9 @@ def function_spec(transport: Transport, fn: Callable[..., object], args: tuple[A
     for key in ("env", "secrets", "require"):
         spec[key] = {**(actor.get(key) or {}), **spec.get(key, {})}
     spec["env"][function.CALL], spec["actor"] = call, True  # the program asks for current()
-    retry = spec["retry"] = {**({} if spec.get("retry", {}).get("no_retry") else {"max_attempts": function.ATTEMPTS}), **spec.get("retry", {})}
+    retry = spec["retry"] = dict(spec.get("retry", {}))
+    if not retry.get("no_retry"):
+        retry.setdefault("max_attempts", function.ATTEMPTS)
     retry["non_retryable"] = [*retry.get("non_retryable", ()), function.FINAL]
     return spec
 

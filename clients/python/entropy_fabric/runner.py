@@ -352,6 +352,7 @@ class Leftovers:
         self._raised = os.path.join(artifacts, RAISED)
         self._stamps = self._scan(self._roots)
         self._fcntl = __import__("fcntl")
+        _adopt_orphans()
         self._elsewhere: set[tuple[int, int]] = set()  # files that are open for writing, but not below the roots
 
     def _scan(self, paths: Iterable[str]) -> dict[str, object]:
@@ -397,17 +398,27 @@ class Leftovers:
 
 
 def _has_threads() -> bool:
-    """Reports whether Python would wait for a thread at its exit. Those of asyncio are idle unless a task is left."""
+    """Reports whether Python would wait for a thread at its exit."""
     threading = sys.modules.get("threading")
-    threads = threading.enumerate() if threading else ()
-    return sum(not thread.daemon and not thread.name.startswith("asyncio_") for thread in threads) > 1
+    return threading is not None and sum(not thread.daemon for thread in threading.enumerate()) > 1
 
 
 def _has_subprocess() -> bool:
     try:
-        return hasattr(os, "waitid") and os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None
-    except ChildProcessError:
+        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+    except (ChildProcessError, AttributeError):  # macOS has waitid since Python 3.13
         return False
+    return True
+
+
+def _adopt_orphans() -> None:
+    """Makes a shell's background commands children of this process, where Linux allows it."""
+    try:
+        import ctypes
+
+        ctypes.CDLL(None).prctl(36, *map(ctypes.c_ulong, (1, 0, 0, 0)))  # PR_SET_CHILD_SUBREAPER
+    except (ImportError, OSError, AttributeError):
+        return
 
 
 def _is_taken(directory: str, name: str) -> bool:
@@ -473,7 +484,9 @@ class Interpreter:
             return value
         if self._loop is None:
             self._loop = imported("asyncio", "new_event_loop")()
-        return self._loop.run_until_complete(value)
+        with imported("concurrent.futures", "ThreadPoolExecutor")() as threads:  # those of to_thread end with the call
+            self._loop.set_default_executor(threads)
+            return self._loop.run_until_complete(value)
 
     def has_tasks(self) -> bool:
         """Reports whether an async function has left a task that would continue during the next call."""

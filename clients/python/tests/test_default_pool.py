@@ -12,11 +12,15 @@ from fabric import PATIENCE, Fabric
 import entropy_fabric as ef
 
 WORK = """
-import asyncio, os, pathlib
+import asyncio, os, pathlib, subprocess, threading
+AFTER_EXIT = "while grep -qs '^State:.[^Z]' /proc/%d/status; do :; done; printf f >s"
+def after_exit(): threading.main_thread().join(); pathlib.Path("t").write_text("e")
+async def leave_thread():
+    asyncio.get_running_loop().run_in_executor(None, lambda: pathlib.Path("t").write_text(str(sum(range(10**7)))))
 def change(code): exec(code)
 def look(): return sorted(name for name in os.listdir() if not name.startswith(("entropy", "__"))), open("given.txt").read()
-async def loop(n): await asyncio.sleep(0); return n, id(asyncio.get_running_loop())
-def keep_open(name, mode): global FILE; FILE = open(os.path.expandvars(name), mode)
+async def loop(n): await asyncio.to_thread(int); return n, id(asyncio.get_running_loop())
+def keep_open(name): global FILE; FILE = open(os.path.expandvars(name), "a")
 def write(text): FILE.write(text)
 async def leave_task():
     async def later(): await asyncio.sleep(0); await asyncio.sleep(0); await asyncio.sleep(0); open("late", "w").close()
@@ -67,8 +71,9 @@ class DefaultPool(unittest.TestCase):
             "open('half.txt', 'w').write('c'); os._exit(3)": {"half.txt": "c"},
             "open(os.environ['ENTROPY_ARTIFACT_DIR'] + '/kept', 'w').write('d')": {"kept": "d"},
             "os.chdir('/')": {},
-            "import threading as t; t.Thread(target=lambda t=t: (t.main_thread().join(), pathlib.Path('t').write_text('e'))).start()": {"t": "e"},
-            "import subprocess; globals()['P'] = subprocess.Popen('cat; printf f >s', shell=True, stdin=subprocess.PIPE)": {"s": "f"},
+            "threading.Thread(target=after_exit).start()": {"t": "e"},
+            "subprocess.Popen(AFTER_EXIT % os.getpid(), shell=True)": {"s": "f"},
+            "os.system('(%s) &' % (AFTER_EXIT % os.getpid()))": {"s": "f"},
         }
         for keywords in {}, {"fresh": True}, {"project": None, "inputs": list(self.project.glob("*.*"))}:
             calls = self.pool(retry={"max_attempts": 1}, **keywords)
@@ -78,14 +83,15 @@ class DefaultPool(unittest.TestCase):
                     self.assertEqual(calls.submit(self.work.look).result(PATIENCE), (["given.txt", "old.txt", "usual.py"], "given"))
 
     def test_a_file_that_stays_open_is_complete(self):
-        for name, mode, want in ("rows", "w", {"rows": "x"}), ("old.txt", "a", {"old.txt": "oldx"}), ("$ENTROPY_ARTIFACT_DIR/log", "a", {"log": "x"}):
-            calls = self.pool(initializer=self.work.keep_open, initargs=[name, mode])
+        for name, want in ("rows", {"rows": "x"}), ("old.txt", {"old.txt": "oldx"}), ("$ENTROPY_ARTIFACT_DIR/log", {"log": "x"}):
+            calls = self.pool(initializer=self.work.keep_open, initargs=[name])
             self.assertEqual([self.fetched(calls.submit(self.work.write, "x").job) for _ in range(2)], [want, want])
-        calls = self.pool(initializer=self.work.keep_open, initargs=["$TMPDIR/scratch", "w"])
+        calls = self.pool(initializer=self.work.keep_open, initargs=["$TMPDIR/scratch"])
         self.assertEqual(len({calls.submit(os.getpid).result(PATIENCE) for _ in range(3)}), 1)
 
     def test_a_task_ends_with_its_call(self):
         calls = self.pool()
+        self.assertEqual(list(self.fetched(calls.submit(self.work.leave_thread).job)), ["t"])
         self.assertNotEqual(calls.submit(self.work.leave_task).result(PATIENCE), calls.submit(os.getpid).result(PATIENCE))
 
     def test_a_call_is_stored_when_submit_returns(self):
