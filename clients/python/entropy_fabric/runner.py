@@ -344,6 +344,29 @@ class WorkingFiles:
         return names[0] if names else None
 
 
+class ExitHandlers:
+    """Notices an ``atexit`` handler that may write files.
+
+    It ignores those of the standard library, and those that installed packages register on import. They clean up, and
+    almost every program has one.
+    """
+
+    def __init__(self) -> None:
+        atexit: Any = __import__("atexit")
+        self.any, self._register = False, atexit.register
+        atexit.register = self._note
+
+    def _note(self, handler: Any, /, *args: Any, **keywords: Any) -> Any:
+        frame: types.FrameType | None = sys._getframe(1)
+        if frame and _is_installed(frame):
+            while frame and not (frame.f_code.co_name == "<module>" and _is_installed(frame)):
+                frame = frame.f_back
+            self.any |= frame is None
+        elif frame:
+            self.any |= not frame.f_code.co_filename.startswith((os.path.dirname(os.__file__) + os.sep, "<frozen"))
+        return self._register(handler, *args, **keywords)
+
+
 class Leftovers:
     """Notices whether a call has left anything that an ordinary job would keep or wait for."""
 
@@ -352,6 +375,7 @@ class Leftovers:
         self._raised = os.path.join(artifacts, RAISED)
         self._stamps = self._scan(self._roots)
         self._fcntl = __import__("fcntl")
+        self._exit_handlers = ExitHandlers()
         _adopt_orphans()
         self._elsewhere: set[tuple[int, int]] = set()  # files that are open for writing, but not below the roots
 
@@ -375,7 +399,8 @@ class Leftovers:
 
     def any(self) -> bool:
         """Reports whether the interpreter must exit to complete the call."""
-        return self._changed() or self._writing() or _has_threads() or _has_subprocess()
+        _flush_logs()
+        return self._exit_handlers.any or self._changed() or self._writing() or _has_threads() or _has_subprocess()
 
     def _writing(self) -> bool:
         """Reports whether a file is open for writing, because its changes may still be in a buffer."""
@@ -395,6 +420,20 @@ class Leftovers:
             return self._scan(self._roots) != self._stamps
         now = self._scan(paths)
         return any(now.get(path) != self._stamps.get(path) for path in paths)
+
+
+def _is_installed(frame: types.FrameType) -> bool:
+    return any(f"/{directory}-packages/" in frame.f_code.co_filename for directory in ("site", "dist"))
+
+
+def _flush_logs() -> None:
+    """Writes the records that ``logging`` would write at the exit."""
+    for reference in getattr(sys.modules.get("logging"), "_handlerList", [])[::-1]:
+        if getattr(handler := reference(), "flushOnClose", handler):
+            try:
+                handler.flush()
+            except (OSError, ValueError):  # its stream is closed
+                continue
 
 
 def _has_threads() -> bool:

@@ -12,7 +12,9 @@ from fabric import PATIENCE, Fabric
 import entropy_fabric as ef
 
 WORK = """
-import asyncio, os, pathlib, subprocess, threading
+import asyncio, atexit, logging.handlers, os, pathlib, subprocess, sys, threading
+def buffered(name): return logging.handlers.MemoryHandler(9, target=logging.FileHandler(name, delay=True))
+def use(directory, module, call): sys.path.append(directory); eval(call, vars(__import__(module))); return os.getpid()
 AFTER_EXIT = "while grep -qs '^State:.[^Z]' /proc/%d/status; do :; done; printf f >s"
 def after_exit(): threading.main_thread().join(); pathlib.Path("t").write_text("e")
 async def leave_thread():
@@ -71,6 +73,8 @@ class DefaultPool(unittest.TestCase):
             "open('half.txt', 'w').write('c'); os._exit(3)": {"half.txt": "c"},
             "open(os.environ['ENTROPY_ARTIFACT_DIR'] + '/kept', 'w').write('d')": {"kept": "d"},
             "os.chdir('/')": {},
+            "atexit.register(pathlib.Path('end').write_text, 'g')": {"end": "g"},
+            "logging.root.addHandler(buffered('log')); logging.warning('h')": {"log": "h\n"},
             "threading.Thread(target=after_exit).start()": {"t": "e"},
             "subprocess.Popen(AFTER_EXIT % os.getpid(), shell=True)": {"s": "f"},
             "os.system('(%s) &' % (AFTER_EXIT % os.getpid()))": {"s": "f"},
@@ -88,6 +92,19 @@ class DefaultPool(unittest.TestCase):
             self.assertEqual([self.fetched(calls.submit(self.work.write, "x").job) for _ in range(2)], [want, want])
         calls = self.pool(initializer=self.work.keep_open, initargs=["$TMPDIR/scratch"])
         self.assertEqual(len({calls.submit(os.getpid).result(PATIENCE) for _ in range(3)}), 1)
+
+    def test_only_a_package_that_is_imported_keeps_the_interpreter_with_an_exit_handler(self):
+        text = "import atexit, pathlib, tempfile\ndef later(): atexit.register(pathlib.Path('end').write_text, 'x')\n"
+        for directory, top, call, want in [("site-packages", "atexit.register(int)", "tempfile.TemporaryDirectory().cleanup()", {}),
+                                           ("site-packages", "", "later()", {"end": "x"}), ("own", "later()", "0", {"end": "x"})]:
+            with self.subTest(directory=directory, top=top), tempfile.TemporaryDirectory(dir=self.lab.home) as root:
+                os.chmod(root, 0o755)
+                (path := pathlib.Path(root, directory)).mkdir()
+                (path / "library.py").write_text(text + top)
+                calls = self.pool()
+                first = calls.submit(self.work.use, str(path), "library", call)
+                self.assertEqual(self.fetched(first.job), want)
+                self.assertEqual(first.result(PATIENCE) == calls.submit(os.getpid).result(PATIENCE), not want)
 
     def test_a_task_ends_with_its_call(self):
         calls = self.pool()
