@@ -13,7 +13,10 @@ type LoanRequest struct {
 	Want   int    `json:"want,omitempty"`
 	// Queues means that the runner may not start all the loans at once. It must then call again within a second, or they
 	// are lent to other runners.
-	Queues  bool         `json:"queues,omitempty"`
+	Queues bool `json:"queues,omitempty"`
+	// Light means that the runner takes little memory, and that its turns wait rather than compute. Its kind may then have more
+	// runners on a worker.
+	Light   bool         `json:"light,omitempty"`
 	Single  bool         `json:"single,omitempty"` // the runner serves only the first actor that it gets
 	Leaves  bool         `json:"leaves,omitempty"` // its worker is stopping, so it must get no more loans
 	Commits []LoanCommit `json:"commits,omitempty"`

@@ -12,6 +12,9 @@ import (
 // Label is the worker label that holds the number of actor slots. A worker without any omits it.
 const Label = "entropy.actor-slots"
 
+// LightLabel marks a runner that was started because its kind's other runners wait in their turns; see jobs.LoanRequest.Light.
+const LightLabel = "entropy.light"
+
 // Default is the number of actor slots that a worker has unless it is configured otherwise.
 const Default = 32
 

@@ -2,25 +2,27 @@ package kinds
 
 import (
 	"context"
+	"maps"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/lender"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/actorslots"
 	"github.com/entropy-fabric/entropy/internal/format/runnerid"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // StartRunner submits a runner with a kind's current definition.
-func (m Manager) StartRunner(ctx context.Context, tenant, kind string) error {
-	e := m.find(tenant, kind)
+func (m Manager) StartRunner(ctx context.Context, start lender.Start) error {
+	e := m.find(start.Tenant, start.Name)
 	if e == nil {
-		return noKind(tenant, kind)
+		return noKind(start.Tenant, start.Name)
 	}
 	e.creating.RLock() // a new definition must find the runners of the old one
 	defer e.creating.RUnlock()
 	k := e.kind()
 	if k == nil {
-		return noKind(tenant, kind)
+		return noKind(start.Tenant, start.Name)
 	}
 	request, err := m.cfg.Gate.BeginRunner(k)
 	if err != nil {
@@ -28,6 +30,10 @@ func (m Manager) StartRunner(ctx context.Context, tenant, kind string) error {
 	}
 	sub := entropy.Submission{ID: entropy.JobID(runnerid.New(entropy.NewID())), Spec: k.Spec}
 	sub.Spec.Name, sub.Spec.Pool, sub.Spec.Notify = runnerName(k), nil, ""
+	if start.Light && len(k.Spec.Labels) < jobs.MaxLabels {
+		sub.Spec.Labels = map[string]string{actorslots.LightLabel: "true"}
+		maps.Copy(sub.Spec.Labels, k.Spec.Labels)
+	}
 	if turn := k.Spec.RunTimeout; turn > 0 { // the last turn of its lifetime still gets all of its time
 		sub.Spec.RunTimeout = m.cfg.Gate.WithinTimeLimit(2 * max(turn, entropy.Duration(lender.Lifetime)))
 	}

@@ -39,7 +39,7 @@ func (l *Lender) Begin(id entropy.JobID, request *jobs.LoanRequest) *Call {
 		l.retire(r)
 	}
 	c, k := &Call{l: l, r: r, request: request}, r.kind
-	if r.seen, r.owesCall = l.now, false; request.Want > 0 {
+	if r.seen, r.owesCall, r.light = l.now, false, request.Light; request.Want > 0 {
 		k.tick(l.now)
 		if r.calls[request.Number] != nil { // its client has given up
 			k.ring()

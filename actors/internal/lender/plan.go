@@ -22,11 +22,12 @@ const (
 	timeSlice    = 5 * time.Second  // how long a busy runner stays while another kind waits for its place
 
 	// A runner that serves one actor ends after singleIdle. If other actors find no place for placementTime, it ends as soon
-	// as it is idle, or after singleSlice. Up to maxSingleStarts of them start at once.
-	singleIdle      = 5 * time.Second
-	singleSlice     = 2 * time.Second
-	placementTime   = 25 * time.Millisecond
-	maxSingleStarts = 8
+	// as it is idle, or after singleSlice.
+	singleIdle    = 5 * time.Second
+	singleSlice   = 2 * time.Second
+	placementTime = 25 * time.Millisecond
+
+	maxStarts = 8 // of a kind at once, if its runners are light or serve one actor each
 
 	frozenAfter   = time.Second     // see jobs.LoanRequest.Queues
 	timeoutMargin = 5 * time.Second // how long a runner may take to report that a turn has timed out
@@ -42,12 +43,18 @@ const (
 
 // Plan lists what the control plane must do.
 type Plan struct {
-	Start []Kind // submit a runner for each, and then call Submitted
+	Start []Start // submit a runner for each, and then call Submitted
 	Stop  []Stop
 	Fail  []Failure
 
 	Serving bool          // a runner is serving, so SetRivals should be called about once a second
 	Next    time.Duration // call Plan again after this time; 0 means only on request
+}
+
+// Start is the order to submit a runner.
+type Start struct {
+	Kind
+	Light bool // the kind's other runners are
 }
 
 // Stop is the order to cancel a runner.
@@ -79,7 +86,7 @@ func (l *Lender) Plan() (p Plan) {
 		}
 		for range l.missing(k) {
 			k.submitting++
-			p.Start = append(p.Start, key)
+			p.Start = append(p.Start, Start{key, k.light() > 0})
 		}
 		switch {
 		case len(k.runners)+k.waiting()+k.submitting+k.blamed == 0:
@@ -111,14 +118,15 @@ func (l *Lender) missing(k *kind) int {
 	want := 0
 	switch first := k.first(); {
 	case first != nil && k.single:
-		want = min(k.waiting(), maxSingleStarts)
+		want = min(k.waiting(), maxStarts)
 		for _, r := range k.runners {
 			if r.takesAny() {
 				want--
 			}
 		}
+	case first != nil && k.busy-max(first.sinceBusy, k.joined) >= patience:
+		want = max(1, min(k.light(), k.waiting(), maxStarts)) // light runners double
 	case first != nil && !slices.ContainsFunc(k.runners, (*runner).takesAny),
-		first != nil && k.busy-max(first.sinceBusy, k.joined) >= patience,
 		slices.ContainsFunc(k.runners, func(r *runner) bool { return r.takesAny() && l.expired(r) }):
 		want = 1
 	}

@@ -25,6 +25,7 @@ type runner struct {
 	used     time.Duration // when it last had a loan
 	inherits bool          // it may have loans from before the control plane started
 	owesCall bool          // see jobs.LoanRequest.Queues
+	light    bool          // see jobs.LoanRequest.Light
 	retired  bool          // it gets no more loans
 	outdated bool          // it is retired because its kind or a secret has changed
 	stopped  time.Duration // when it was last ordered to stop, or 0
@@ -59,6 +60,23 @@ func (k *kind) starting() int {
 		if r.starts() {
 			n++
 		}
+	}
+	return n
+}
+
+// light counts the kind's light runners, or returns 0 unless they are the majority.
+func (k *kind) light() (n int) {
+	all := 0
+	for _, r := range k.runners {
+		if !r.takesAny() {
+			continue
+		}
+		if all++; r.light {
+			n++
+		}
+	}
+	if 2*n <= all {
+		return 0
 	}
 	return n
 }

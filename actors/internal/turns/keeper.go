@@ -56,9 +56,9 @@ func (k *keeper) carryOut(c *es.Context, p lender.Plan) {
 			return orderDone{}
 		})
 	}
-	for _, kind := range p.Start {
+	for _, start := range p.Start {
 		do(func(ctx context.Context) {
-			s.lender.Submitted(kind, s.cfg.Kinds.StartRunner(ctx, kind.Tenant, kind.Name))
+			s.lender.Submitted(start.Kind, s.cfg.Kinds.StartRunner(ctx, start))
 		})
 	}
 	for _, stop := range p.Stop {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/actorslots"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/internal/testing/turnlab"
@@ -88,8 +89,8 @@ func (p *program) run(a *turnlab.Attempt) int {
 					for _, other := range reply.Loans[i+1:] {
 						call.Commits = append(call.Commits, jobs.LoanCommit{Loan: other.ID})
 					}
-					_, _ = a.Exchange(jobs.LoanRequest{Commits: call.Commits})
-					call.Commits, call.Want, reply.Loans = nil, 1, reply.Loans[:i+1]
+					_, _ = a.Exchange(jobs.LoanRequest{Commits: call.Commits, Light: true})
+					call.Commits, call.Want, call.Light, reply.Loans = nil, 1, true, reply.Loans[:i+1]
 					if !p.block(a, map[string]time.Duration{`"hang"`: time.Hour, `"io"`: 50 * time.Millisecond}[body]) {
 						return 143
 					}
@@ -163,6 +164,22 @@ func TestOneBadActorDelaysTheOthersByAtMostTwoSeconds(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLightRunnersDouble(t *testing.T) {
+	withProgram(t, func(p *program) {
+		for i := range 20 {
+			p.tell(fmt.Sprint("hung", i), `"hang"`)
+		}
+		if took := p.ask("a", "1"); took > 4*time.Second {
+			t.Errorf("behind 20 hung turns, an ask takes %s", took)
+		}
+		for i, id := range p.started() {
+			if light := p.job(id).Spec.Labels[actorslots.LightLabel] != ""; light != (i > 0) {
+				t.Errorf("runner %d is light: %t", i, light)
+			}
+		}
+	})
 }
 
 // A crash in a later turn of a loan is traced to its message with one more crash.

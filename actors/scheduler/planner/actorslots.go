@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/actorslots"
 )
 
 // A worker's actor slots are only for runners, which use an ordinary slot while those are full, or while their kind has its
-// share of them (actorslots.PerKind). A free one goes to the runner that has waited longest, of any tenant. An actor slot is
-// never lent, and gates neither count nor close it. All other limits apply as usual.
+// share of them (actorslots.PerKind). A light runner may exceed that share if two shares stay free. A free slot goes to the runner
+// that has waited longest, of any tenant. An actor slot is never lent, and gates neither count nor close it. All other limits
+// apply as usual.
 
 // actorKindOf returns the tenant and kind of a runner, or "" for any other job.
 func actorKindOf(j *entropy.Job) string {
@@ -17,6 +19,11 @@ func actorKindOf(j *entropy.Job) string {
 		return j.TenantName() + "/" + kind
 	}
 	return ""
+}
+
+// isLight reports whether a job is a light runner.
+func isLight(j *entropy.Job) bool {
+	return j.RunnerOf() != "" && j.Spec.Labels[actorslots.LightLabel] != ""
 }
 
 // ordinarySlots returns how many of its worker's ordinary slots a lease holds.
@@ -28,10 +35,14 @@ func (l *lease) ordinarySlots() int {
 }
 
 // hasActorSlot reports whether a job with these requirements would get an actor slot on the worker.
-func (n *node) hasActorSlot(nd *need) bool { return nd.actorKind != "" && n.seats(nd.actorKind) }
+func (n *node) hasActorSlot(nd *need) bool {
+	return nd.actorKind != "" && n.seats(nd.actorKind, nd.light)
+}
 
-// seats reports whether the worker has a free actor slot for a kind.
-func (n *node) seats(kind string) bool { return n.actorSlots > 0 && n.seatedOf(kind) < n.perKind }
+// seats reports whether the worker has a free actor slot for a runner of a kind.
+func (n *node) seats(kind string, light bool) bool {
+	return n.actorSlots > 0 && n.seatedOf(kind) < n.perKind || light && n.actorSlots > 2*n.perKind
+}
 
 // seatedOf returns how many of the worker's actor slots a kind holds.
 func (n *node) seatedOf(kind string) (count int) {
@@ -78,7 +89,7 @@ func (n *node) trialLease(nd *need) *lease {
 func (p *Planner) reseatRunners(n *node) {
 	n.reseatLater = false
 	for _, l := range n.runners {
-		if l.inActorSlot || !n.seats(l.actorKind) {
+		if l.inActorSlot || !n.seats(l.actorKind, l.light) {
 			continue
 		}
 		if e, _ := p.nextRunner(n, nil, p.time()); e.exists() && e.group.actorKind != l.actorKind {

@@ -220,6 +220,24 @@ func TestKindGetsItsShareOfActorSlots(t *testing.T) {
 	l.wantClaim("w", 9, "job")
 }
 
+func TestLightRunnersLeaveAQuarterOfTheActorSlots(t *testing.T) {
+	l := fullLab(t, entropy.Policy{})
+	l.setActorSlots("w", 8)
+	l.submit("first", time.Hour, runner)
+	l.wantClaim("w", 9, "first")
+	for i := range 7 {
+		l.submit(strconv.Itoa(i), time.Hour, runnerWith(func(s *entropy.JobSpec) { s.Labels = map[string]string{actorslots.LightLabel: "true"} }))
+	}
+	l.wantClaim("w", 9, "0 1 2 3 4")
+	l.setActorSlots("w", 8) // a worker's report changes nothing
+	l.submit("heavy", time.Hour, runner)
+	l.submit("theirs", time.Hour, ofKind("other", "k"))
+	l.wantClaim("w", 9, "theirs")
+	l.submit("job", time.Hour, entropy.JobSpec{Priority: 9})
+	l.stop("a")
+	l.wantClaim("w", 9, "job")
+}
+
 func TestLongestWaitingRunnerGetsTheActorSlot(t *testing.T) {
 	l := fullLab(t, entropy.Policy{})
 	l.stop("a")

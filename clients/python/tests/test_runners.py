@@ -14,7 +14,7 @@ from unittest import mock
 from fabric import LIBRARY, PATIENCE, Call, Fabric
 
 import entropy_fabric as ef
-from entropy_fabric import turn_loop
+from entropy_fabric import turn_loop, weight
 from entropy_fabric.loan import Behavior
 
 
@@ -91,6 +91,21 @@ class Loop(unittest.TestCase):
         commits = self.run_loop(["hung"], ["early"], ["innocent"], threads=2)
         self.assertIn("run timeout of 60s", commits["hung"]["error"])
         self.assertEqual(commits["innocent"], {"turns": []})
+
+
+@unittest.skipUnless(sys.platform == "linux", "only Linux has light runners")
+class Weight(unittest.TestCase):
+    def light(self, cpu: float, memory: int = 1 << 30, subprocess: bool = False) -> bool:
+        """Measures a second of turns that took so much CPU time, on a machine with so many pages of memory."""
+        with (mock.patch.object(weight, "_cpu_time", side_effect=[0, cpu]), mock.patch.object(weight, "time") as clock,
+              mock.patch.object(weight.os, "sysconf", return_value=memory),
+              mock.patch.object(weight, "_has_subprocess", return_value=subprocess)):
+            clock.monotonic.side_effect = [0, 1]
+            return weight.Weight().measure(busy=True)
+
+    def test_only_a_small_process_that_waits_is_light(self) -> None:
+        self.assertEqual([self.light(0.05), self.light(0.5), self.light(0, memory=10_000), self.light(0, subprocess=True)],
+                         [True, False, False, False])
 
 
 # Each message is an expression, and its value is the reply.
@@ -170,6 +185,13 @@ class Cluster(unittest.TestCase):
         self.ask("a", "1")
         calls = [Call(self.ask, name, "pair.wait(), me.id") for name in "ab"]
         self.assertEqual([call.result()[1] for call in calls], [self.actor(name).job().id for name in "ab"])
+
+    @unittest.skipUnless(sys.platform == "linux", "only Linux has light runners")
+    def test_hung_turns_start_more_runners(self) -> None:
+        self.define(run_timeout="1h")
+        for name in range(10):
+            self.actor(str(name)).send("time.sleep(3600)")
+        self.assertEqual(self.ask("a", "1"), 1)
 
     def test_a_failed_turn_runs_again_with_its_key(self) -> None:
         self.define()
