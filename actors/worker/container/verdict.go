@@ -86,12 +86,11 @@ func broken(c *jobs.Completion, message string) {
 func (e *End) neverRan(c *jobs.Completion) {
 	said := strings.ToLower(e.Said)
 	switch {
-	case e.NoImage && contains(said, "connection", "timeout", "timed out", "no such host", "lookup ", "network", "unreachable", "temporar",
-		"too many requests", "toomanyrequests", "server error", "bad gateway", "eof", "certificate", "no space", "quota"):
-		broken(c, "the image could not be pulled: "+e.Said)
-	case e.NoImage:
+	case e.NoImage && refusesImage(said):
 		c.Outcome, c.Reason, c.Permanent = jobs.OutcomeFailed, entropy.ReasonExit, true
 		c.Message = "the image does not exist, or access to it was denied: " + e.Said
+	case e.NoImage:
+		broken(c, "the image could not be pulled: "+e.Said)
 	case contains(said, "no command specified", "no command or entrypoint", "no command"):
 		c.Outcome, c.Reason, c.Permanent = jobs.OutcomeFailed, entropy.ReasonExit, true
 		c.Message = "neither the job nor its image specifies a command: " + e.Said
@@ -101,6 +100,13 @@ func (e *End) neverRan(c *jobs.Completion) {
 	default:
 		broken(c, "the container runtime could not start the container: "+e.Said)
 	}
+}
+
+// refusesImage reports whether a runtime's error is known to recur. Any other may be an outage of the registry or the network.
+func refusesImage(said string) bool {
+	return contains(said, "manifest unknown", "name unknown", "not found", "does not exist", "no such image", "image not known", "invalid reference",
+		"short-name", "unauthorized", "authentication required", "no basic auth", "access denied", "is denied", "denied: ", "403 forbidden") &&
+		!contains(said, "dial tcp", "lookup ")
 }
 
 func contains(s string, any ...string) bool {
