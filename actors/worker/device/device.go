@@ -162,6 +162,25 @@ func (f *Finder) hide(v *Inventory) {
 				" selects GPUs of different models by index; the worker uses nvidia-smi's order, which CUDA follows only with CUDA_DEVICE_ORDER=PCI_BUS_ID"
 		}
 	}
+	if value, _ := getenv("HIP_VISIBLE_DEVICES"); value != "" {
+		roc, _ := getenv("ROCR_VISIBLE_DEVICES")
+		v.hideFromHIP(roc, value)
+	}
+}
+
+// hideFromHIP applies HIP_VISIBLE_DEVICES, whose indexes count the devices that ROCR_VISIBLE_DEVICES lists.
+func (v *Inventory) hideFromHIP(roc, hip string) {
+	listed, entries := strings.Split(roc, ","), strings.Split(hip, ",")
+	for i, entry := range entries {
+		if n, err := strconv.Atoi(strings.TrimSpace(entry)); err == nil && roc != "" {
+			if entries[i] = ""; n >= 0 && n < len(listed) {
+				entries[i] = listed[n]
+			}
+		}
+	}
+	for _, d := range of(AMD, v.all()) {
+		d.hidden = d.hidden || !slices.ContainsFunc(entries, func(s string) bool { return d.named(strings.TrimSpace(s)) })
+	}
 }
 
 // named reports whether an entry of a visible-devices list selects d, by index, UUID or UUID prefix.

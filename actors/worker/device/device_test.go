@@ -275,6 +275,14 @@ func TestOtherVendors(t *testing.T) {
 	if got := show(m.find()); !strings.HasPrefix(got, "1 PCI-0000:26:00.0") {
 		t.Errorf("ROCR_VISIBLE_DEVICES of the worker shows\n%s", got)
 	}
+	for roc, hip := range map[string]string{"": "2", "1,2": "1", "2,1": "0"} {
+		if m.env["ROCR_VISIBLE_DEVICES"], m.env["HIP_VISIBLE_DEVICES"] = roc, hip; roc == "" {
+			delete(m.env, "ROCR_VISIBLE_DEVICES")
+		}
+		if got := show(m.find()); !strings.HasPrefix(got, "1 PCI-0000:26:00.0") {
+			t.Errorf("ROCR_VISIBLE_DEVICES=%s HIP_VISIBLE_DEVICES=%s shows\n%s", roc, hip, got)
+		}
+	}
 }
 
 func TestAGPUThatStopsAnsweringIsLost(t *testing.T) {
