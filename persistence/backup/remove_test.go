@@ -247,15 +247,23 @@ func TestFailedRestoreOntoAVolume(t *testing.T) {
 	}
 }
 
-// A removal names only the object under the location's prefix. A refusal is an error, but a missing object is not.
+// A removal names only the object under the location's prefix, in the bucket's region. A refusal is an error, but a missing object is not.
 func TestBucketRemove(t *testing.T) {
 	requests := make(chan string, 100)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("location") {
+			_, _ = w.Write([]byte("<LocationConstraint>eu-north-1</LocationConstraint>"))
+			return
+		}
+		if scope := r.Header.Get("Authorization"); !strings.Contains(scope, "/eu-north-1/") {
+			t.Errorf("the request is not signed for the bucket's region: %s", scope)
+		}
 		requests <- r.Method + " " + r.URL.Path
 		w.WriteHeader(map[string]int{"old": http.StatusNoContent, "missing": http.StatusNotFound, "locked": http.StatusForbidden}[path.Base(r.URL.Path)])
 	}))
 	defer server.Close()
-	for name, value := range map[string]string{"AWS_ENDPOINT_URL_S3": server.URL, "AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_CA_BUNDLE": ""} {
+	for name, value := range map[string]string{"AWS_ENDPOINT_URL_S3": server.URL, "AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret",
+		"AWS_CA_BUNDLE": "", "AWS_REGION": "", "AWS_DEFAULT_REGION": ""} {
 		t.Setenv(name, value)
 	}
 	b, err := openS3("lab/ours", nil)

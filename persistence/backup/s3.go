@@ -72,7 +72,7 @@ func openS3(place string, defaults map[string]string) (target, error) {
 		lookup = minio.BucketLookupPath // most other servers lack virtual-hosted bucket names
 	}
 	c, err := minio.New(u.Host, &minio.Options{Secure: u.Scheme == "https", Transport: transport, BucketLookup: lookup,
-		Region: cmp.Or(getenv("AWS_REGION", "AWS_DEFAULT_REGION"), "us-east-1"),
+		Region: getenv("AWS_REGION", "AWS_DEFAULT_REGION"), // without one, the library asks the server
 		Creds:  credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}, stored})})
 	if err != nil {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "s3://%s: %v", place, err)
