@@ -21,7 +21,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Open opens the spool at conf.Path, creating it if it does not exist.
+// Open opens the spool at conf.Path, creating it if it is missing or empty.
 func Open(conf Config) (*Spool, error) { return open(conf, files{}) }
 
 func open(conf Config, on disk) (*Spool, error) {
@@ -30,7 +30,7 @@ func open(conf Config, on disk) (*Spool, error) {
 		changed: make(chan struct{}), dirty: make(chan struct{}, 1), wanted: make(chan struct{}, 1), done: make(chan struct{})}
 	b, err := on.read(conf.Path)
 	switch {
-	case errors.Is(err, fs.ErrNotExist):
+	case errors.Is(err, fs.ErrNotExist), err == nil && len(b) == 0: // someone may have emptied it, as one does with a log
 		err = s.create()
 	case err == nil:
 		err = s.load(b)
@@ -72,7 +72,7 @@ func (s *Spool) writeFirst() error {
 func (s *Spool) load(b []byte) error {
 	good, err := s.replay(b)
 	if good == 0 {
-		return fmt.Errorf("it has no valid spool header: %w", err)
+		return fmt.Errorf("%w; move it away to start without the results that it holds, whose jobs then run again", err)
 	}
 	if s.f, err = s.disk.open(s.conf.Path); err != nil {
 		return err
@@ -91,7 +91,7 @@ func (s *Spool) load(b []byte) error {
 // replay applies the records in b, and returns the length of its valid prefix, or 0 if b has no header.
 func (s *Spool) replay(b []byte) (good int, err error) {
 	if !bytes.HasPrefix(b, []byte(headerLine)) {
-		return 0, errors.New("the first line is not a spool header")
+		return 0, errors.New("it has no valid spool header")
 	}
 	at := len(headerLine)
 	for first := true; at < len(b); first = false {

@@ -403,3 +403,16 @@ func TestAnUnwrittenResultIsNotDurable(t *testing.T) {
 		}
 	})
 }
+
+func TestEmptiedSpoolStartsAnew(t *testing.T) {
+	p := filepath.Join(t.TempDir(), "spool.log")
+	if err := os.WriteFile(p, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s := openAt(t, p)
+	mustRun(t, s, "new")
+	s.Close()
+	if _, got := openAt(t, p).Counts(); got != 1 {
+		t.Errorf("it has %d exits, want 1", got)
+	}
+}
