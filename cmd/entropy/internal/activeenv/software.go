@@ -69,6 +69,8 @@ func SystemPython(c Command) string {
 // RecipeCommand returns a shell command that writes a recipe for e into the current directory. env has the user's variables.
 func (e *Environment) RecipeCommand(env map[string]string) string {
 	switch {
+	case exists(e.Path, "conda-meta", "pixi"): // pixi keeps no history of requests
+		return shell.Words("pixi", "workspace", "export", "conda-environment", "--environment", filepath.Base(e.Path), "environment.yml")
 	case exists(e.Path, "conda-meta"):
 		tool := "conda"
 		if env["CONDA_EXE"] == "" && env["MAMBA_EXE"] != "" {

@@ -23,8 +23,10 @@ func TestSoftwareAndRecipeCommand(t *testing.T) {
 		{map[string]string{"conda-meta/history": "+conda-forge::libcxx-20-0\n# update specs: ['python=3.14', \"bioconda::samtools>1\"]\n",
 			"conda-meta/python-3.14.1-0.json": "", "conda-meta/samtools-1.2-0.json": "", "conda-meta/libcxx-20-0.json": "", "conda-meta/r-mass-7.3_1-0.json": ""},
 			"3.14 r-mass=7.3_1 samtools=1.2", "conda env export --from-history --prefix ENV > environment.yml"},
+		{map[string]string{"conda-meta/pixi": "", "conda-meta/history": "", "conda-meta/python-3.14.1-0.json": ""},
+			"3.14 ", "pixi workspace export conda-environment --environment default environment.yml"},
 	} {
-		e, files := &Environment{Path: t.TempDir()}, fstest.MapFS{}
+		e, files := &Environment{Path: t.TempDir() + "/default"}, fstest.MapFS{}
 		for name, text := range c.files {
 			files[name] = &fstest.MapFile{Data: []byte(text)}
 		}
