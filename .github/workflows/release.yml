@@ -13,14 +13,16 @@ jobs:
 
   files:
     needs: check
-    runs-on: ubuntu-22.04 # its C library is as old as the oldest that the packages run with
+    runs-on: ubuntu-24.04
+    container: ubuntu:22.04 # its C library is as old as the oldest that the packages run with
     steps:
+      - run: apt-get update && apt-get install -y ca-certificates git gh make gcc gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v6
         with: {fetch-depth: 0}
       - uses: actions/setup-go@v6
         with: {go-version: 1.27.x, check-latest: true} # go.mod names the oldest release, which lacks security fixes
       - run: go run golang.org/x/vuln/cmd/govulncheck@latest ./cmd/entropy
-      - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross
       - run: make release VERSION=${{ github.ref_name }}
       - uses: actions/attest-build-provenance@v4
         with: {subject-path: 'bin/release/*'}
@@ -32,7 +34,7 @@ jobs:
 
   image:
     needs: files
-    runs-on: ubuntu-22.04
+    runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v6
       - uses: docker/login-action@v4
