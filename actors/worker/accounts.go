@@ -1,14 +1,11 @@
 package worker
 
 import (
-	"errors"
 	"log/slog"
 	"os"
 	"path"
 	"runtime"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
@@ -39,20 +36,8 @@ type accounts struct {
 	named  runas.Account
 	uids   uidrange.Range
 	homes  *homes.Store // nil unless commands may get lasting accounts
-
-	mu     sync.Mutex
-	people map[string]cachedAccount
+	logins *logins
 }
-
-// cachedAccount is a cached lookup of a user's account.
-type cachedAccount struct {
-	runas.Account
-	at  time.Time
-	err error // the lookup failed, so the user may have an account after all
-}
-
-// accountTTL limits how long an account is cached, because group membership changes.
-const accountTTL = time.Minute
 
 // errNotRoot returns the error for a worker that cannot switch to the configured account.
 func errNotRoot(who string) error {
@@ -66,9 +51,9 @@ func errNotRoot(who string) error {
 
 // newAccounts parses Config.RunAs: a RunAs constant or an account name, optionally followed by a colon and a
 // comma-separated list of groups.
-func newAccounts(value string) (*accounts, error) {
+func newAccounts(value, dataDir string) (*accounts, error) {
 	who, list, _ := strings.Cut(value, ":")
-	a := &accounts{who: who, people: map[string]cachedAccount{}}
+	a := &accounts{who: who, logins: newLogins(dataDir)}
 	for name := range strings.SplitSeq(list, ",") {
 		if name == "" {
 			continue
@@ -162,34 +147,7 @@ func (a *accounts) whyNotLogin(job *jobs.Assignment) string {
 // submitterAccount returns a submitter's local account, or the zero Account if there is none. It never maps a control
 // plane user to a system account.
 func (a *accounts) submitterAccount(submitter string) runas.Account {
-	return a.lookUp(submitter).Account
-}
-
-func (a *accounts) lookUp(submitter string) cachedAccount {
-	name, ok := rights.User(submitter)
-	if !ok {
-		return cachedAccount{}
-	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	p := a.people[name]
-	if time.Since(p.at) < accountTTL {
-		return p
-	}
-	switch found, err := runas.Lookup(name); {
-	case err == nil && found.IsPerson():
-		p = cachedAccount{Account: found}
-	case err == nil, errors.Is(err, runas.ErrUnknown):
-		p = cachedAccount{}
-	case p.UID == 0: // a known account stays in use
-		p.err = err
-	}
-	if len(a.people) > 1000 {
-		clear(a.people)
-	}
-	p.at = time.Now()
-	a.people[name] = p
-	return p
+	return a.logins.of(submitter).Account
 }
 
 // equivalentTo returns an account with the same permissions as the one that the job will run as.

@@ -48,16 +48,19 @@ func (n *Node) openHomes(previous string) (err error) {
 	return err
 }
 
-// admit returns an error if a command needs a lasting account that it cannot have here. The error is transient, so the
-// job waits for another worker or for the administrator.
+// admit returns an error if a command cannot have its account here, or if it is unknown which that is. The error is
+// transient, so the job waits for another worker or for the administrator.
 func (a *accounts) admit(job *jobs.Assignment, worker entropy.WorkerID) error {
-	if a.homes == nil || job.Spec.Handler != "" || a.loginOf(job).UID != 0 {
+	if job.Spec.Handler != "" {
 		return nil
 	}
-	if a.who == RunAsLoginAccount {
-		if err := a.lookUp(job.Submitter).err; err != nil {
+	if a.who == RunAsLoginAccount || a.who == RunAsSubmitter {
+		if err := a.logins.of(job.Submitter).err; err != nil {
 			return entropy.Errorf(entropy.CodeUnavailable, "%s%sits user's login cannot be looked up: %v", worker, reasons.AccountRefused, err)
 		}
+	}
+	if a.homes == nil || a.loginOf(job).UID != 0 {
+		return nil
 	}
 	if job.Account == nil {
 		return entropy.Errorf(entropy.CodeUnavailable, "%s%sthe control plane allotted none: %s", worker, reasons.AccountRefused,
