@@ -351,6 +351,8 @@ class ExitHandlers:
     almost every program has one.
     """
 
+    _CLEAN_UP = "certifi", "tqdm"  # common packages that register such a handler at their first use
+
     def __init__(self) -> None:
         atexit: Any = __import__("atexit")
         self.any, self._register = False, atexit.register
@@ -358,7 +360,9 @@ class ExitHandlers:
 
     def _note(self, handler: Any, /, *args: Any, **keywords: Any) -> Any:
         frame: types.FrameType | None = sys._getframe(1)
-        if frame and _is_installed(frame):
+        if frame and frame.f_globals.get("__name__", "").partition(".")[0] in self._CLEAN_UP:
+            pass
+        elif frame and _is_installed(frame):
             while frame and not (frame.f_code.co_name == "<module>" and _is_installed(frame)):
                 frame = frame.f_back
             self.any |= frame is None
@@ -377,7 +381,7 @@ class Leftovers:
         self._fcntl = __import__("fcntl")
         self._exit_handlers = ExitHandlers()
         _adopt_orphans()
-        self._elsewhere: set[tuple[int, int]] = set()  # files that are open for writing, but not below the roots
+        self._inherited, self._settings = self._writing(), _settings()
 
     def _scan(self, paths: Iterable[str]) -> dict[str, object]:
         stamps: dict[str, object] = {}
@@ -397,22 +401,27 @@ class Leftovers:
                 continue
         return stamps
 
-    def any(self) -> bool:
-        """Reports whether the interpreter must exit to complete the call."""
-        _flush_logs()
-        return self._exit_handlers.any or self._changed() or self._writing() or _has_threads() or _has_subprocess()
+    def begin(self) -> None:
+        """Notes the settings with which a call starts. Imports and the initializer may have changed them."""
+        self._settings = _settings()
 
-    def _writing(self) -> bool:
-        """Reports whether a file is open for writing, because its changes may still be in a buffer."""
+    def any(self) -> bool:
+        """Reports whether the interpreter must exit, to complete the call or to spare the next one."""
+        _flush_logs()
+        return (self._exit_handlers.any or self._changed() or bool(self._writing() - self._inherited) or self._settings != _settings()
+                or _has_threads() or _has_subprocess())
+
+    def _writing(self) -> set[tuple[int, int]]:
+        """Returns the files that are open for writing, whose changes may still be in a buffer."""
         files = set()
         for fd in map(int, os.listdir("/dev/fd")):
             try:
-                if self._fcntl.fcntl(fd, self._fcntl.F_GETFL) & os.O_ACCMODE and stat.S_ISREG((info := os.fstat(fd)).st_mode):
+                info = os.fstat(fd)
+                if stat.S_ISREG(info.st_mode) and info.st_nlink and self._fcntl.fcntl(fd, self._fcntl.F_GETFL) & os.O_ACCMODE:
                     files.add((info.st_dev, info.st_ino))
             except OSError:  # it is closed by now
                 continue
-        new, self._elsewhere = files - self._elsewhere, files
-        return bool(new) and any(isinstance(stamp, tuple) and stamp[:2] in new for stamp in self._scan(self._roots).values())
+        return files
 
     def _changed(self) -> bool:
         paths = self._notifications.changed()
@@ -420,6 +429,13 @@ class Leftovers:
             return self._scan(self._roots) != self._stamps
         now = self._scan(paths)
         return any(now.get(path) != self._stamps.get(path) for path in paths)
+
+
+def _settings() -> list[object]:
+    """Returns the hidden state that would change the next call's output: where it prints and logs, and the plots that it draws on."""
+    handlers = getattr(getattr(sys.modules.get("logging"), "root", None), "handlers", [])
+    figures: list[int] = getattr(sys.modules.get("matplotlib.pyplot"), "get_fignums", list)()
+    return [sys.stdout, sys.stderr, [*handlers], figures]
 
 
 def _is_installed(frame: types.FrameType) -> bool:
@@ -643,6 +659,12 @@ class Server(Interpreter):
             self._leftovers = Leftovers(workdir, home if home.endswith("/.home") else None, self.artifacts)  # only a temporary home is kept
         elif workdir:
             self._working = WorkingFiles(workdir)
+
+    def _load(self, file: IO[bytes]) -> tuple[Any, Any]:
+        loaded = super()._load(file)
+        if self._leftovers:
+            self._leftovers.begin()
+        return loaded
 
     def _initialize(self) -> None:
         super()._initialize()

@@ -90,8 +90,21 @@ class DefaultPool(unittest.TestCase):
         for name, want in ("rows", {"rows": "x"}), ("old.txt", {"old.txt": "oldx"}), ("$ENTROPY_ARTIFACT_DIR/log", {"log": "x"}):
             calls = self.pool(initializer=self.work.keep_open, initargs=[name])
             self.assertEqual([self.fetched(calls.submit(self.work.write, "x").job) for _ in range(2)], [want, want])
-        calls = self.pool(initializer=self.work.keep_open, initargs=["$TMPDIR/scratch"])
-        self.assertEqual(len({calls.submit(os.getpid).result(PATIENCE) for _ in range(3)}), 1)
+        with tempfile.NamedTemporaryFile("r") as shared:
+            os.chmod(shared.name, 0o666)
+            calls = self.pool(initializer=self.work.keep_open, initargs=[shared.name])
+            for text in "xy":
+                calls.submit(self.work.write, text).result(PATIENCE)
+                self.assertEqual(shared.read(), text)
+
+    def test_a_call_does_not_change_the_output_of_the_next(self):
+        pyplot = "sys.modules['matplotlib.pyplot'] = type(sys)('pyplot'); sys.modules['matplotlib.pyplot'].get_fignums = lambda: %s"
+        calls = self.pool()
+        for code, warm in {"logging.warning('x')": False, "sys.stdout = open(os.devnull, 'w')": False, pyplot % [1]: False,
+                           pyplot % []: True, "sys.file = __import__('tempfile').TemporaryFile()": True}.items():
+            before = calls.submit(os.getpid).result(PATIENCE)
+            calls.submit(self.work.change, code).result(PATIENCE)
+            self.assertEqual(calls.submit(os.getpid).result(PATIENCE) == before, warm, code)
 
     def test_only_a_package_that_is_imported_keeps_the_interpreter_with_an_exit_handler(self):
         text = "import atexit, pathlib, tempfile\ndef later(): atexit.register(pathlib.Path('end').write_text, 'x')\n"
