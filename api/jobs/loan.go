@@ -14,9 +14,10 @@ type LoanRequest struct {
 	// Queues means that the runner may not start all the loans at once. It must then call again within a second, or they
 	// are lent to other runners.
 	Queues bool `json:"queues,omitempty"`
-	// Light means that the runner takes little memory, and that its turns wait rather than compute. Its kind may then have more
-	// runners on a worker.
+	// Light means that the runner's turns wait rather than compute. Its kind may then have more runners on a worker, unless
+	// one of them was Large, which means that it has used much of its machine's memory.
 	Light   bool         `json:"light,omitempty"`
+	Large   bool         `json:"large,omitempty"`
 	Single  bool         `json:"single,omitempty"` // the runner serves only the first actor that it gets
 	Leaves  bool         `json:"leaves,omitempty"` // its worker is stopping, so it must get no more loans
 	Commits []LoanCommit `json:"commits,omitempty"`

@@ -1,6 +1,7 @@
 package lender
 
 import (
+	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -39,6 +40,8 @@ func (l *Lender) Begin(id entropy.JobID, request *jobs.LoanRequest) *Call {
 		l.retire(r)
 	}
 	c, k := &Call{l: l, r: r, request: request}, r.kind
+	k.large = k.large || request.Large && !r.outdated
+	k.tried = k.tried || slices.ContainsFunc(request.Commits, func(c jobs.LoanCommit) bool { return len(c.Commit.Turns) > 0 })
 	if r.seen, r.owesCall, r.light = l.now, false, request.Light; request.Want > 0 {
 		k.tick(l.now)
 		if r.calls[request.Number] != nil { // its client has given up

@@ -66,6 +66,8 @@ type kind struct {
 	runners         []*runner                 // the oldest first
 	bound           map[entropy.JobID]*runner // the runners that serve only one actor, by that actor
 	single          bool                      // its newest serving runner is of that sort
+	large           bool                      // a runner was; see jobs.LoanRequest.Large
+	tried           bool                      // a turn has ended or hung, so large tells how much memory turns need
 	changed         chan struct{}             // closed when a waiting call should look again; nil if none waits
 
 	// busy is a clock that runs only while no runner is asking for loans. Time that passes on it is the fault of the

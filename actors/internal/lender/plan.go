@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/actorslots"
 )
 
 // Lifetime is how long a runner serves before another replaces it, which bounds its output. If half of its time limit is
@@ -29,10 +30,11 @@ const (
 
 	maxStarts = 8 // of a kind at once, if its runners are light or serve one actor each
 
-	frozenAfter   = time.Second     // see jobs.LoanRequest.Queues
-	timeoutMargin = 5 * time.Second // how long a runner may take to report that a turn has timed out
-	startFactor   = 10              // a program may take this many times the timeout of a turn to start
-	orderRetry    = 2 * time.Second // after which an order that had no effect is repeated
+	hungAfter     = 10 * time.Second // see kind.tried
+	frozenAfter   = time.Second      // see jobs.LoanRequest.Queues
+	timeoutMargin = 5 * time.Second  // how long a runner may take to report that a turn has timed out
+	startFactor   = 10               // a program may take this many times the timeout of a turn to start
+	orderRetry    = 2 * time.Second  // after which an order that had no effect is repeated
 
 	// The time between two plans while actors wait for another runner, and while runners exist.
 	shortInterval = 25 * time.Millisecond
@@ -152,6 +154,7 @@ func (l *Lender) review(r *runner) string {
 	}
 	why := ""
 	for a := range r.loans {
+		r.kind.tried = r.kind.tried || l.now-a.loan.at >= hungAfter
 		switch {
 		case a.loan.limit > 0 && l.now-a.loan.at >= a.loan.limit+timeoutMargin:
 			why = fmt.Sprintf("a turn did not end within the run timeout of %s", entropy.Duration(a.loan.limit))
@@ -211,6 +214,8 @@ func (l *Lender) dispensable(r *runner) bool {
 		return true
 	case r.rival != NoRival && idle >= rivalledIdle, r.rival == RivalKind && l.now-r.since >= timeSlice && r.used > r.since:
 		return true
+	case r.job.Spec.Labels[actorslots.LightLabel] != "" && (k.large || !r.light && l.now-r.since >= timeSlice && k.light() == 0):
+		return true // the kind no longer deserves its slot
 	case r.own != "":
 		crowded := k.waiting() > 0 && l.findsNoPlace(k, placementTime)
 		return idle >= singleIdle || crowded && (r.next == nil && len(r.loans) == 0 || l.now-r.boundAt >= singleSlice) || l.expired(r)

@@ -64,7 +64,7 @@ func (k *kind) starting() int {
 	return n
 }
 
-// light counts the kind's light runners, or returns 0 unless they are the majority.
+// light counts the kind's light runners, or returns 0 unless they are the majority and known to stay small.
 func (k *kind) light() (n int) {
 	all := 0
 	for _, r := range k.runners {
@@ -75,7 +75,7 @@ func (k *kind) light() (n int) {
 			n++
 		}
 	}
-	if 2*n <= all {
+	if 2*n <= all || k.large || !k.tried {
 		return 0
 	}
 	return n
@@ -112,7 +112,7 @@ func (l *Lender) Replace(outdated func(runner *entropy.Job) bool) {
 	defer l.lock()()
 	for _, r := range l.runners {
 		if outdated(r.job) {
-			r.outdated = true
+			r.outdated, r.kind.large, r.kind.tried = true, false, false
 			l.retire(r)
 		}
 	}

@@ -66,7 +66,7 @@ func (s *Service) describeBacklog(ctx context.Context, b *lender.Backlog) (h job
 	case r.Failures > 0:
 		h.Text, h.Fix = fmt.Sprintf("its kind's program fails at its start, in runner %d", r.Number), fmt.Sprint("entropy logs --stderr ", r.Number)
 		return h, false
-	case r.Lease != nil:
+	case r.Lease != nil && b.Running < slowStart: // otherwise it only replaces one whose turn has timed out
 		h.Text = fmt.Sprintf("its kind's program is still starting in runner %d, on worker %s", r.Number, r.Lease.WorkerID)
 		h.Fix = fmt.Sprint("entropy logs --stderr ", r.Number)
 		return h, b.Waited < slowStart

@@ -85,15 +85,19 @@ func (p *program) run(a *turnlab.Attempt) int {
 				switch body := string(m.Body); body {
 				case `"crash"`:
 					return 139
-				case `"hang"`, `"io"`: // a background thread hands in the other loans
+				case `"hang"`, `"io"`, `"grow"`: // a background thread hands in the other loans
 					for _, other := range reply.Loans[i+1:] {
 						call.Commits = append(call.Commits, jobs.LoanCommit{Loan: other.ID})
 					}
 					_, _ = a.Exchange(jobs.LoanRequest{Commits: call.Commits, Light: true})
 					call.Commits, call.Want, call.Light, reply.Loans = nil, 1, true, reply.Loans[:i+1]
-					if !p.block(a, map[string]time.Duration{`"hang"`: time.Hour, `"io"`: 50 * time.Millisecond}[body]) {
+					if !p.block(a, map[string]time.Duration{`"hang"`: time.Hour, `"io"`: 50 * time.Millisecond, `"grow"`: 4 * time.Second}[body]) {
 						return 143
 					}
+					call.Large = call.Large || body == `"grow"`
+				case `"compute"`:
+					call.Want, call.Light = 1, false
+					p.block(a, 10*time.Millisecond)
 				case `"freeze"`: // that thread cannot run either
 					p.block(a, time.Hour)
 					return 143
@@ -168,6 +172,7 @@ func TestOneBadActorDelaysTheOthersByAtMostTwoSeconds(t *testing.T) {
 
 func TestLightRunnersDouble(t *testing.T) {
 	withProgram(t, func(p *program) {
+		p.ask("a", "1")
 		for i := range 20 {
 			p.tell(fmt.Sprint("hung", i), `"hang"`)
 		}
@@ -178,6 +183,30 @@ func TestLightRunnersDouble(t *testing.T) {
 			if light := p.job(id).Spec.Labels[actorslots.LightLabel] != ""; light != (i > 0) {
 				t.Errorf("runner %d is light: %t", i, light)
 			}
+		}
+	})
+}
+
+func TestTurnsThatWaitAndThenGrowGetNoLightRunners(t *testing.T) {
+	withProgram(t, func(p *program) {
+		p.askAll(40, `"grow"`)
+		if slices.ContainsFunc(p.started(), func(id entropy.JobID) bool { return p.job(id).Spec.Labels[actorslots.LightLabel] != "" }) {
+			t.Error("a runner is light")
+		}
+	})
+}
+
+func TestLightRunnersEndWhenTheirTurnsCompute(t *testing.T) {
+	withProgram(t, func(p *program) {
+		for range 10 {
+			p.askAll(32, `"io"`)
+		}
+		light := p.started()[1:]
+		for end := time.Now().Add(7 * time.Second); time.Now().Before(end); {
+			p.askAll(100, `"compute"`)
+		}
+		if slices.ContainsFunc(light, func(id entropy.JobID) bool { return p.job(id).State != entropy.Succeeded }) {
+			t.Errorf("%d of %d runners are left", p.unfinished(), len(light))
 		}
 	})
 }

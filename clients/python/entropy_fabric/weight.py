@@ -1,46 +1,49 @@
-"""Tells whether many copies of a runner would be a light load on its machine."""
+"""Tells whether many copies of a runner would be a light load on its machine. It needs Linux's /proc."""
 
 from __future__ import annotations
 
 import os
 import time
 
-_PERIOD = 0.1  # seconds of turns over which their CPU time is measured
-_CPU, _MEMORY = 0.1, 0.01  # the most that a light runner takes of one CPU, and of the machine's memory
+_PERIOD = 0.1  # seconds of turns over which their demand for a CPU is measured
+_CPU, _MEMORY = 0.1, 0.01  # the most that a light runner wants of one CPU, and has ever had of the machine's memory
 
 
 class Weight:
     """Measures this process while it has loans."""
 
     def __init__(self) -> None:
-        self.light = False
-        self._read = time.monotonic(), _cpu_time()
-        self._busy = self._cpu = 0.0
+        self.report = {"light": False, "large": False}  # fields of a request for loans
+        self._start: tuple[float, float] | None = None  # the clock and the demand at the start of the period
+        self._busy = 0  # how many more of the period's readings were busy than idle
 
     def measure(self, busy: bool) -> bool:
-        """Counts the time since the last call if the runner is busy. Returns whether ``light`` has changed."""
-        (began, used), was = self._read, self.light
-        self._read = now, cpu = time.monotonic(), _cpu_time()
-        if busy:
-            self._busy, self._cpu = self._busy + now - began, self._cpu + cpu - used
-        if self._busy >= _PERIOD:
-            self.light = self._cpu < _CPU * self._busy and _is_small() and not _has_subprocess()
-            self._busy = self._cpu = 0.0
-        return self.light != was
+        """Takes a reading, which counts if most readings of its period are busy. Returns whether the report has changed."""
+        was, now = self.report, time.monotonic()
+        self._busy += 1 if busy else -1
+        try:
+            if not self._start or now - self._start[0] >= _PERIOD:
+                start, self._start = self._start, (now, _demand())
+                if start and self._busy > 0:
+                    waits = self._start[1] - start[1] < _CPU * (now - start[0])
+                    self.report = {"light": waits and not _has_subprocess(), "large": _is_large()}
+                self._busy = 0
+        except OSError:
+            return False
+        return self.report != was
 
 
-def _cpu_time() -> float:
-    times = os.times()
-    return time.process_time() + times.children_user + times.children_system
+def _demand() -> float:
+    """Returns the CPU time so far. It includes the main thread's waits for a CPU, which would make a starved process look light."""
+    with open("/proc/self/schedstat", "rb") as file:
+        starved, times = int(file.read().split()[1]) / 1e9, os.times()
+    return time.process_time() + starved + times.children_user + times.children_system
 
 
-def _is_small() -> bool:
-    """Reports False except on Linux. ``getrusage`` is of no use, because it includes the peak of the parent."""
-    try:
-        with open("/proc/self/statm", "rb") as file:
-            return int(file.read().split()[1]) < _MEMORY * os.sysconf("SC_PHYS_PAGES")
-    except OSError:
-        return False
+def _is_large() -> bool:
+    with open("/proc/self/status", "rb") as file:  # the peak in getrusage may be the parent's
+        peak = int(file.read().partition(b"VmHWM:")[2].split()[0]) << 10
+    return peak >= _MEMORY * os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 
 
 def _has_subprocess() -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import sys
 import threading
 import time
@@ -16,6 +17,8 @@ from fabric import LIBRARY, PATIENCE, Call, Fabric
 import entropy_fabric as ef
 from entropy_fabric import turn_loop, weight
 from entropy_fabric.loan import Behavior
+
+needs_proc = unittest.skipUnless(os.path.exists("/proc/self/schedstat"), "light runners need Linux's scheduler statistics")
 
 
 def loan(name: str) -> dict[str, Any]:
@@ -93,15 +96,17 @@ class Loop(unittest.TestCase):
         self.assertEqual(commits["innocent"], {"turns": []})
 
 
-@unittest.skipUnless(sys.platform == "linux", "only Linux has light runners")
+@needs_proc
 class Weight(unittest.TestCase):
     def light(self, cpu: float, memory: int = 1 << 30, subprocess: bool = False) -> bool:
         """Measures a second of turns that took so much CPU time, on a machine with so many pages of memory."""
-        with (mock.patch.object(weight, "_cpu_time", side_effect=[0, cpu]), mock.patch.object(weight, "time") as clock,
-              mock.patch.object(weight.os, "sysconf", return_value=memory),
+        with (mock.patch.object(weight, "_demand", side_effect=[0, cpu]), mock.patch.object(weight, "time") as clock,
+              mock.patch.object(weight.os, "sysconf", {"SC_PHYS_PAGES": memory, "SC_PAGE_SIZE": 4096}.get),
               mock.patch.object(weight, "_has_subprocess", return_value=subprocess)):
-            clock.monotonic.side_effect = [0, 1]
-            return weight.Weight().measure(busy=True)
+            clock.monotonic.side_effect, scale = [0, 1], weight.Weight()
+            for _ in range(2):
+                scale.measure(busy=True)
+            return scale.report == {"light": True, "large": False}
 
     def test_only_a_small_process_that_waits_is_light(self) -> None:
         self.assertEqual([self.light(0.05), self.light(0.5), self.light(0, memory=10_000), self.light(0, subprocess=True)],
@@ -186,9 +191,10 @@ class Cluster(unittest.TestCase):
         calls = [Call(self.ask, name, "pair.wait(), me.id") for name in "ab"]
         self.assertEqual([call.result()[1] for call in calls], [self.actor(name).job().id for name in "ab"])
 
-    @unittest.skipUnless(sys.platform == "linux", "only Linux has light runners")
+    @needs_proc
     def test_hung_turns_start_more_runners(self) -> None:
         self.define(run_timeout="1h")
+        self.ask("a", "1")
         for name in range(10):
             self.actor(str(name)).send("time.sleep(3600)")
         self.assertEqual(self.ask("a", "1"), 1)
