@@ -77,14 +77,29 @@ def compare(entropy: Peer, dask: Peer, calls: int, rounds: int) -> None:
     print_row(f"{10 * calls} no-op calls", [(many, sum(short))], f"Entropy, 10 × {calls}")
 
 
+def compare_default(pool: entropy_fabric.JobPool, dask: Peer, calls: int, rounds: int) -> None:
+    """Prints the rows of a pool at default settings."""
+    runs: dict[str, Callable[[Function, int], list[Any]]] = {
+        "submit": lambda f, count: [call.result() for call in [pool.submit(f, n) for n in range(count)]],
+        "map": lambda f, count: list(pool.map(f, range(count))),
+    }
+    want = [work.noop(n) for n in range(calls)]
+    for name, run in runs.items():
+        peer = Peer("default", dask.processes, run)
+        pairs = [(peer.time(work.noop, want), dask.time(work.noop, want)) for _ in range(rounds)]
+        print_row(f"{calls} no-op calls, default pool, `{name}`", pairs, "Dask")
+
+
 def main() -> None:
     processes, calls, rounds = map(int, sys.argv[1:])
     cluster = distributed.LocalCluster(n_workers=processes, threads_per_worker=1, host="127.0.0.1", dashboard_address="127.0.0.1:0")
-    pool = entropy_fabric.Client().pool(reuse=True, project=os.path.dirname(__file__), python=os.path.abspath(sys.executable))
-    with cluster, distributed.Client(cluster) as client, pool:
+    lab, project, python = entropy_fabric.Client(), os.path.dirname(__file__), os.path.abspath(sys.executable)
+    pool, default = lab.pool(reuse=True, project=project, python=python), lab.pool(project=project, python=python)
+    with cluster, distributed.Client(cluster) as client, pool, default:
         entropy = Peer("Entropy", processes, lambda f, count: [call.result() for call in [pool.submit(f, n) for n in range(count)]])
         dask = Peer("Dask", processes, lambda f, count: client.gather([client.submit(f, n, pure=False) for n in range(count)]))
         compare(entropy, dask, calls, rounds)
+        compare_default(default, dask, calls // 4, rounds)
 
 
 if __name__ == "__main__":
