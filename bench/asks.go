@@ -35,7 +35,11 @@ func (b *bank) measure(ctx context.Context, row askRow, d time.Duration) (round,
 	if err := b.open(ctx, row.actors); err != nil {
 		return round{}, err
 	}
-	if _, err := b.depositFor(ctx, row, d/6); err != nil {
+	warmUp := d / 6
+	if row.waitMS > 0 { // Python's further runners must start
+		warmUp = 10 * time.Second
+	}
+	if _, err := b.depositFor(ctx, row, warmUp); err != nil {
 		return round{}, err
 	}
 	before, err := b.lab.used()

@@ -16,7 +16,8 @@ import (
 const Lifetime = time.Hour
 
 const (
-	patience = 250 * time.Millisecond // how long an actor waits for busy runners before another starts
+	patience      = 250 * time.Millisecond // how long an actor waits for busy runners before another starts
+	lightPatience = 25 * time.Millisecond  // the same, if they are light
 
 	idleTime     = 15 * time.Second // after which an idle runner ends
 	rivalledIdle = time.Second      // the same, if a job waits for its place
@@ -126,9 +127,10 @@ func (l *Lender) missing(k *kind) int {
 				want--
 			}
 		}
-	case first != nil && k.busy-max(first.sinceBusy, k.joined) >= patience:
-		want = max(1, min(k.light(), k.waiting(), maxStarts)) // light runners double
+	case first != nil && k.light() > 0 && k.busy-max(first.sinceBusy, k.joined) >= lightPatience:
+		want = min(k.light(), k.waiting(), maxStarts) // they double
 	case first != nil && !slices.ContainsFunc(k.runners, (*runner).takesAny),
+		first != nil && k.busy-max(first.sinceBusy, k.joined) >= patience,
 		slices.ContainsFunc(k.runners, func(r *runner) bool { return r.takesAny() && l.expired(r) }):
 		want = 1
 	}
@@ -214,8 +216,8 @@ func (l *Lender) dispensable(r *runner) bool {
 		return true
 	case r.rival != NoRival && idle >= rivalledIdle, r.rival == RivalKind && l.now-r.since >= timeSlice && r.used > r.since:
 		return true
-	case r.job.Spec.Labels[actorslots.LightLabel] != "" && (k.large || !r.light && l.now-r.since >= timeSlice && k.light() == 0):
-		return true // the kind no longer deserves its slot
+	case k.large && r.job.Spec.Labels[actorslots.LightLabel] != "":
+		return true
 	case r.own != "":
 		crowded := k.waiting() > 0 && l.findsNoPlace(k, placementTime)
 		return idle >= singleIdle || crowded && (r.next == nil && len(r.loans) == 0 || l.now-r.boundAt >= singleSlice) || l.expired(r)

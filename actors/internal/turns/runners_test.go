@@ -95,9 +95,6 @@ func (p *program) run(a *turnlab.Attempt) int {
 						return 143
 					}
 					call.Large = call.Large || body == `"grow"`
-				case `"compute"`:
-					call.Want, call.Light = 1, false
-					p.block(a, 10*time.Millisecond)
 				case `"freeze"`: // that thread cannot run either
 					p.block(a, time.Hour)
 					return 143
@@ -196,15 +193,14 @@ func TestTurnsThatWaitAndThenGrowGetNoLightRunners(t *testing.T) {
 	})
 }
 
-func TestLightRunnersEndWhenTheirTurnsCompute(t *testing.T) {
+func TestLightRunnersEndWhenTheirKindGrows(t *testing.T) {
 	withProgram(t, func(p *program) {
 		for range 10 {
 			p.askAll(32, `"io"`)
 		}
 		light := p.started()[1:]
-		for end := time.Now().Add(7 * time.Second); time.Now().Before(end); {
-			p.askAll(100, `"compute"`)
-		}
+		p.ask("a", `"grow"`)
+		p.Pass(time.Second)
 		if slices.ContainsFunc(light, func(id entropy.JobID) bool { return p.job(id).State != entropy.Succeeded }) {
 			t.Errorf("%d of %d runners are left", p.unfinished(), len(light))
 		}
