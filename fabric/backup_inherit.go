@@ -44,7 +44,7 @@ func (c *ControlConfig) backupInForce(doc *settings.Document) BackupConfig {
 	if !doc.Inherited(settings.Backup) {
 		return b
 	}
-	if copied := filepath.Join(absolute(c.DataDir), backupKeyCopy); b.KeyFile != "" && readable(copied) {
+	if copied := filepath.Join(absolute(c.DataDir), backupKeyCopy); b.KeyFile != "" && content(copied) != "" {
 		b.KeyFile = copied
 	}
 	// The hosts of a pair may mount the location at different paths.
@@ -57,7 +57,7 @@ func (c *ControlConfig) backupInForce(doc *settings.Document) BackupConfig {
 // keepBackupKey copies a key into a data directory, for the planes that inherit the backups. It never removes the copy,
 // which may be the last one.
 func keepBackupKey(dir, keyFile string) error {
-	if key := content(keyFile); key != "" { // otherwise a backup that needs it fails with an alarm
+	if key := namedContent(keyFile); key != "" { // otherwise a backup that needs it fails with an alarm
 		return writeChanged(filepath.Join(dir, backupKeyCopy), key)
 	}
 	return nil

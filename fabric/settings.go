@@ -57,7 +57,7 @@ func (c ControlConfig) sharedSettings(serving bool) replica.Settings {
 
 		"--backup-to (only one host can write there)":                                   usableForBackups(backups.To),
 		"--backup-to (the hosts see different backups: mount the location, or copy it)": backupLocation(backups.To),
-		"--backup-key-file": content(backups.KeyFile),
+		"--backup-key-file": namedContent(backups.KeyFile),
 		"--nats-listen (one host cannot use its port: free it, and restart)": !c.Bus.Off && c.Bus.URL == "" &&
 			usablePort(cmp.Or(c.Bus.Listen, net.JoinHostPort(host, defaultBusPort)), serving),
 		"--gossip-listen (one host cannot use its port)": !c.Gossip.Off && isFixed(c.Gossip.Listen) && !usablePort(c.Gossip.Listen, serving),
@@ -129,7 +129,7 @@ func backupLocation(place string) string {
 	if place == "" {
 		return ""
 	}
-	return content(filepath.Join(place, "format"))
+	return namedContent(filepath.Join(place, "format"))
 }
 
 func isFixed(address string) bool { return address != "" && !strings.HasSuffix(address, ":0") }
@@ -153,15 +153,16 @@ func usablePort(address string, serving bool) bool {
 	return err != nil
 }
 
-func readable(path string) bool { return content(path) != "" }
+func readable(path string) bool { return namedContent(path) != "" }
 
-// content returns the text of a regular file with its encoding and line endings normalized, or "".
-func content(path string) string {
-	text, _ := mountguard.Read(path, func(string) (string, error) { return plainContent(path), nil })
+// namedContent is content for a path that a setting names. It also returns "" if the file system does not respond.
+func namedContent(path string) string {
+	text, _ := mountguard.Read(path, func(string) (string, error) { return content(path), nil })
 	return text
 }
 
-func plainContent(path string) string {
+// content returns the text of a regular file with its encoding and line endings normalized, or "".
+func content(path string) string {
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 		return ""
 	}
