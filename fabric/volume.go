@@ -5,7 +5,6 @@ import (
 	"errors"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -51,10 +50,10 @@ func (c *Control) addBackupMountAlarm(st *entropy.Status) {
 	if !filepath.IsAbs(c.cfg.Backup.To) {
 		return
 	}
-	c.backupMounts.Probe()
+	c.backupMounts.Probe(c.cfg.Backup.To)
 	for _, mount := range c.backupMounts.Stuck() {
 		known := func(a service.Alarm) bool { return a.Kind == alarms.MountStuck && a.Subject == mount }
-		if strings.HasPrefix(c.cfg.Backup.To+"/", mount+"/") && !slices.ContainsFunc(st.AlarmDetails, known) {
+		if !slices.ContainsFunc(st.AlarmDetails, known) {
 			alarms.Add(st, alarms.New(alarms.MountStuck, mount, "the mount %s does not respond on the control plane, so backups fail", mount))
 		}
 	}

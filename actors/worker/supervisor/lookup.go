@@ -1,7 +1,6 @@
 package supervisor
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -229,17 +228,8 @@ func executable(path string) error {
 // askProgram returns once the file systems of a program and of its #! interpreter have answered. While one is down, the
 // caller then hangs in place of the launcher, which all runs share.
 func askProgram(path string) {
-	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOCTTY|unix.O_CLOEXEC, 0) // NFS revalidates a file when it is opened
-	if err != nil {
-		return
-	}
-	defer unix.Close(fd)
-	var head [256]byte
-	n, _ := unix.Pread(fd, head[:], 0) // −1 after an error
-	line, _, _ := bytes.Cut(head[:max(n, 0)], []byte("\n"))
-	if rest, ok := bytes.CutPrefix(line, []byte("#!")); ok {
-		interpreter, _, _ := bytes.Cut(bytes.TrimSpace(rest), []byte(" "))
-		mountguard.Ask(string(interpreter))
+	if p, _ := runnable.Read(path); p.Interpreter != "" { // NFS revalidates a file when it is opened; the start reports any problem
+		mountguard.Ask(p.Interpreter)
 	}
 }
 

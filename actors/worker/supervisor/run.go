@@ -110,7 +110,7 @@ const markerTimeout = 400 * time.Millisecond
 
 // writeMarker calls write as the given account. It waits at most markerTimeout, so that a run can be killed on a stalled disk.
 func writeMarker(as runas.Account, write func() error) {
-	_ = new(mountguard.Guard).Do(markerTimeout, func() error { return as.Do(write) }) // a marker is written on a best-effort basis
+	mountguard.Briefly(markerTimeout, func() { _ = as.Do(write) }) // a marker is written on a best-effort basis
 }
 
 // Kill implements deadline.Target. It kills the run's processes.

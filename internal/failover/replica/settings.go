@@ -61,10 +61,9 @@ func Recent[T any](read func() T) func() T {
 	last.Store(new(T))
 	return func() T {
 		if reading.TryLock() {
-			_ = new(mountguard.Guard).Do(time.Second, func() error { // it fails only if read hangs
+			mountguard.Briefly(time.Second, func() {
 				last.Store(new(read()))
 				time.AfterFunc(time.Second, reading.Unlock)
-				return nil
 			})
 		}
 		return *last.Load()

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -42,6 +43,13 @@ func Within[T any](ctx context.Context, call func() (T, error)) (none T, _ error
 	case <-ctx.Done():
 		return none, context.Cause(ctx)
 	}
+}
+
+// Briefly runs call, and waits for it no longer than the timeout.
+func Briefly(timeout time.Duration, call func()) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	_, _ = Within(ctx, func() (any, error) { call(); return nil, nil }) // the only error is the timeout
 }
 
 // Read returns read(path), or [ErrStuck] after a few seconds. It is for the files that settings name.
@@ -105,8 +113,7 @@ func (g *Guard) refusal(paths []string) (others bool, _ error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for m, since := range g.probes {
-		below := func(path string) bool { return strings.HasPrefix(path+"/", m.point+"/") }
-		if time.Since(since) >= suspectAfter && slices.ContainsFunc(paths, below) {
+		if time.Since(since) >= suspectAfter && anyBelow(paths, m.point) {
 			return true, fmt.Errorf("the mount %s %w", m.point, ErrStuck)
 		}
 	}
@@ -118,8 +125,17 @@ func (g *Guard) refusal(paths []string) (others bool, _ error) {
 	return len(g.calls) > 0, nil
 }
 
-// Probe sends a request to each network mount that has answered its last one. It does not wait.
-func (g *Guard) Probe() { g.probe(networkMounts(), Ask) }
+// Probe sends a request to each network mount that has answered its last one. It does not wait. If paths are given, it
+// watches only their mounts from now on.
+func (g *Guard) Probe(paths ...string) {
+	mounts := networkMounts()
+	maps.DeleteFunc(mounts, func(point, _ string) bool { return len(paths) > 0 && !anyBelow(paths, point) })
+	g.probe(mounts, Ask)
+}
+
+func anyBelow(paths []string, dir string) bool {
+	return slices.ContainsFunc(paths, func(path string) bool { return strings.HasPrefix(path+"/", dir+"/") })
+}
 
 func (g *Guard) probe(mounts map[string]string, ask func(point string)) {
 	g.mu.Lock()
