@@ -34,7 +34,7 @@ func (n *Node) restore(ctx context.Context, a *jobs.Assignment) error {
 	if err != nil {
 		return err
 	}
-	conf := checkpoint.Config{Dir: checkpoint.At(d.Path()), JobID: a.JobID, AssignmentID: a.AssignmentID, Logger: n.log}
+	conf := checkpoint.Config{Dir: checkpoint.At(d.Path()), JobID: a.JobID, AssignmentID: a.AssignmentID, Logger: n.log, Reserve: n.reserve}
 	if err := errors.Join(core.ValidateID("job id", string(a.JobID)), conf.Dir.MakeFor(a.Spec.Checkpoint, a.Members)); err != nil {
 		return err
 	}

@@ -124,7 +124,14 @@ func restore(ctx context.Context, conf Config, remote jobs.CheckpointService, c 
 	_, missing := os.Stat(dir)
 	if r.resumed = missing == nil; !r.resumed {
 		_ = removeTree(conf.Partial) // any other checkpoint there is outdated
-		if err := hasRoom(conf.Dir.work, m.Size()); err != nil {
+		if conf.Reserve != nil {
+			release, err := conf.Reserve(m.Size())
+			if err != nil {
+				return nil, err
+			}
+			defer release()
+		}
+		if err := hasRoom(conf.Dir.work, m.Size()); err != nil { // it may be on a disk without a budget
 			return nil, err
 		}
 		if err := os.MkdirAll(dir, 0o700); err != nil {

@@ -190,6 +190,21 @@ func TestRestoreTransient(t *testing.T) {
 	}
 }
 
+func TestRestoreReservesItsSize(t *testing.T) {
+	r, saved, a := newRemote(), newAttempt(t, 0), newAttempt(t, 0)
+	saved.markFile("state", noise(1, 1000))
+	saved.save(r, Saved)
+	var reserved, released int64
+	a.conf.Reserve = func(size int64) (func(), error) { reserved = size; return func() { released = size }, nil }
+	if _, err := Restore(t.Context(), a.conf, r, r.committed); err != nil || reserved != 1000 || released != 1000 {
+		t.Errorf("reserved %d and released %d bytes, want 1000: %v", reserved, released, err)
+	}
+	a.conf.Reserve = func(int64) (func(), error) { return nil, entropy.Errorf(entropy.CodeDiskFull, "no room") }
+	if _, err := Restore(t.Context(), a.conf, r, r.committed); entropy.ErrorCode(err) != entropy.CodeDiskFull {
+		t.Errorf("got %v, want the refusal", err)
+	}
+}
+
 // proves H-10, H-3: a restore reports a full disk, either before or during the download, and leaves no partial files.
 func TestRestoreDiskFull(t *testing.T) {
 	dir := leftovers.SmallDisk(t, "4m")

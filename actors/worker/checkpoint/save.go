@@ -28,6 +28,8 @@ type Config struct {
 	// Partial is a private directory, on the file system of Dir, in which [Restore] keeps an interrupted download for
 	// its next call. If it is "", every call starts from the beginning.
 	Partial string
+	// Reserve sets disk space aside for a restore until release is called, and may evict other files for that. It may be nil.
+	Reserve func(size int64) (release func(), err error)
 }
 
 // Result is the outcome of [Saver.Save].
