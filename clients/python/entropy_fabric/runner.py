@@ -344,37 +344,79 @@ class WorkingFiles:
         return names[0] if names else None
 
 
-class ExitHandlers:
-    """Notices code that would run at the exit, and may write files. It ignores that of the standard library and of ``_CLEAN_UP``."""
+class LateCode:
+    """Notices code that could still run after a call, and write files: threads, exit handlers and destructors."""
 
-    # Packages whose handlers only free resources. One that is missing here costs speed, but no file.
-    _CLEAN_UP = ("PIL", "astropy", "certifi", "colorama", "h5py", "huggingface_hub", "jax", "jaxlib", "llvmlite", "matplotlib", "numba",
-                 "optree", "polars", "pyarrow", "sqlalchemy", "torch", "tqdm", "xarray")
+    # Packages whose late code only keeps up or frees resources. One that is missing here costs speed, but no file.
+    _HARMLESS = {"PIL", "aiohttp", "anthropic", "astropy", "asyncpg", "certifi", "colorama", "dateutil", "entropy_fabric", "grpc",
+                 "h5py", "httpx", "huggingface_hub", "jax", "jaxlib", "llvmlite", "matplotlib", "numba", "numpy", "openai", "optree", "pandas",
+                 "polars", "psycopg", "psycopg_pool", "pyarrow", "pymongo", "redis", "scipy", "sqlalchemy", "torch", "tqdm", "urllib3", "xarray"}
 
     def __init__(self) -> None:
         atexit: Any = __import__("atexit")
+        self._registered: bool = atexit._ncallbacks() > ("logging" in sys.modules)  # as by a sitecustomize module
         finalize = imported("weakref", "finalize")
         atexit.register, finalize.__init__ = self._noting(atexit.register), self._noting(finalize.__init__)
-        self._harmless = {*self._CLEAN_UP, *getattr(sys, "stdlib_module_names", ("logging", "multiprocessing", "tempfile", "weakref"))}
-        self._registered = False
-        self._modules = set(sys.modules)  # those whose classes have been examined
+        self._classes: list[type] = []  # those with a destructor that may write
+        self._searched: object = None  # the interpreter's size when they were collected
+        self._references = 0  # to those classes, when they last had no instance
+
+    def any(self) -> bool:
+        """Reports whether there is such code."""
+        finalizers = getattr(sys.modules.get("multiprocessing.util"), "_finalizer_registry", ())
+        return self._registered or any(at_exit is not None for at_exit, _ in finalizers) or self._has_threads() or self._has_destructors()
+
+    def _is_harmless(self, module: object) -> bool:
+        """Reports whether a module, given by its name, is a part of Python or of one of those packages."""
+        top = str(module).partition(".")[0]
+        if top in self._HARMLESS or top in sys.builtin_module_names:
+            return True
+        file = str(getattr(sys.modules.get(top), "__file__", ""))
+        return file.startswith(os.path.dirname(os.__file__) + os.sep) and "-packages/" not in file
 
     def _noting(self, register: Any) -> Any:
         def note(*args: Any, **keywords: Any) -> Any:
-            self._registered |= sys._getframe(1).f_globals.get("__name__", "").partition(".")[0] not in self._harmless
+            self._registered |= not self._is_harmless(sys._getframe(1).f_globals.get("__name__"))
             return register(*args, **keywords)
 
         return note
 
-    def any(self) -> bool:
-        """Reports whether there is such a handler or finalizer, or the user's own code has a class with ``__del__``."""
-        classes = [*_script.classes]
-        for name in sys.modules.keys() - self._modules if len(sys.modules) != len(self._modules) else ():
-            self._modules.add(name)
-            if _is_own(module := sys.modules[name]):
-                classes += [value for value in vars(module).values() if issubclass(type(value), type) and value.__module__ == name]
-        finalizers = getattr(sys.modules.get("multiprocessing.util"), "_finalizer_registry", ())
-        return self._registered or any("__del__" in vars(cls) for cls in classes) or any(at_exit is not None for at_exit, _ in finalizers)
+    def _has_threads(self) -> bool:
+        """Looks for threads. Those of the standard library count too, because they run their callers' code."""
+        threading: Any = sys.modules.get("threading")
+        for thread in threading.enumerate() if threading else ():
+            module = getattr(getattr(thread, "_target", None) or type(thread), "__module__", None)
+            is_harmless = thread.daemon and str(module).partition(".")[0] in self._HARMLESS
+            if not is_harmless and not isinstance(thread, (threading._MainThread, threading._DummyThread)):
+                return True
+        return False
+
+    def _has_destructors(self) -> bool:
+        """Looks for objects with ``__del__``. Each refers to its class, so only a changed count of references calls for a search."""
+        size = len(sys.modules), len(_script.classes), len(object.__subclasses__())
+        if size != self._searched:
+            self._classes = [cls for cls in _classes_with_destructor() if not self._is_harmless(getattr(cls, "__module__", None))]
+            self._searched, self._references = size, 0
+        references = sum(map(sys.getrefcount, self._classes))
+        if references == self._references:
+            return False
+        self._references, ids = references, set(map(id, self._classes))
+        return any(id(type(found)) in ids for found in imported("gc", "get_objects")())
+
+
+def _classes_with_destructor() -> list[type]:
+    """Returns the classes that define or inherit ``__del__``."""
+    found: dict[int, type] = {}
+    rest: list[tuple[type, bool]] = [(object, False)]
+    seen: set[tuple[int, bool]] = set()
+    while rest:
+        cls, inherits = rest.pop()
+        if has := inherits or "__del__" in vars(cls):
+            found[id(cls)] = cls
+        if (id(cls), has) not in seen:
+            seen.add((id(cls), has))
+            rest += [(subclass, has) for subclass in type.__subclasses__(cls)]
+    return [*found.values()]
 
 
 class Leftovers:
@@ -385,7 +427,7 @@ class Leftovers:
         self._raised = os.path.join(artifacts, RAISED)
         self._stamps = self._scan(self._roots)
         self._fcntl = __import__("fcntl")
-        self._exit_handlers = ExitHandlers()
+        self._late_code = LateCode()
         _adopt_orphans()
         self._inherited, self._outputs = self._writing(), _outputs()
 
@@ -415,8 +457,8 @@ class Leftovers:
         """Reports whether the interpreter must exit, to complete the call or to spare the next one."""
         _flush_logs()
         _undo_implicit_logging(self._outputs)
-        return (self._exit_handlers.any() or self._changed() or bool(self._writing() - self._inherited) or self._outputs != _outputs()
-                or _has_figures() or _has_threads() or has_subprocess())
+        return (self._late_code.any() or has_subprocess()  # first, because a writer may end at any moment
+                or bool(self._writing() - self._inherited) or self._changed() or self._outputs != _outputs() or _has_figures())
 
     def _writing(self) -> set[tuple[int, int]]:
         """Returns the files that are open for writing, whose changes may still be in a buffer."""
@@ -448,13 +490,6 @@ def _has_figures() -> bool:
     return bool(getattr(sys.modules.get("matplotlib.pyplot"), "get_fignums", list)())
 
 
-def _is_own(module: object) -> bool:
-    """Reports whether a module is neither installed nor a part of Python."""
-    is_module = issubclass(type(module), types.ModuleType)  # isinstance and vars would load a lazy one
-    file = is_module and object.__getattribute__(module, "__dict__").get("__file__")
-    return isinstance(file, str) and "-packages/" not in file and not file.startswith(os.path.dirname(os.__file__) + os.sep)
-
-
 def _undo_implicit_logging(before: list[object]) -> None:
     """Removes the handler that a function such as ``logging.warning`` has added, and would add again."""
     logging: Any = sys.modules.get("logging")
@@ -471,12 +506,6 @@ def _flush_logs() -> None:
                 handler.flush()
             except (OSError, ValueError):  # its stream is closed
                 continue
-
-
-def _has_threads() -> bool:
-    """Reports whether Python would wait for a thread at its exit."""
-    threading = sys.modules.get("threading")
-    return threading is not None and sum(not thread.daemon for thread in threading.enumerate()) > 1
 
 
 def has_subprocess() -> bool:
@@ -654,7 +683,7 @@ class Server(Interpreter):
         self._working: WorkingFiles | None = None
         self._leftovers: Leftovers | None = None
         # These are imported here because other jobs do not need them, and before the project can hide them.
-        self._base64, self._json, self._resource, self._signal = map(__import__, ("base64", "json", "resource", "signal"))
+        self._base64, self._json, self._resource, self._signal = map(__import__, ("base64", "json", "resource", "_signal"))
         self._setenv = variable_setter()
         self._inherited = self._resource.getrusage(self._resource.RUSAGE_SELF).ru_maxrss  # it may be the parent's peak
 

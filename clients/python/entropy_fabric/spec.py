@@ -107,6 +107,8 @@ def submission(command: Optional[Iterable[Word]], job: Mapping[str, Any], placeh
     if "gpu_mem" in job:
         spec["gpu_mem"] = memory(job["gpu_mem"], "gpu_mem")
     if "retry" in job:
+        if isinstance(job["retry"], (int, str)):
+            raise TypeError('retry takes a mapping, such as {"max_attempts": 3}, not %r' % (job["retry"],))
         spec["retry"] = dict(job["retry"])
     _resources(spec, job)
     if "any_of" in job:

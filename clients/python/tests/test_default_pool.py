@@ -113,7 +113,7 @@ class DefaultPool(unittest.TestCase):
     def test_only_a_known_exit_handler_keeps_the_interpreter(self):
         text = "import atexit, pathlib, tempfile\ndef later(): atexit.register(pathlib.Path('end').write_text, 'x')\n"
         for module, top, call, want in [("tqdm", "atexit.register(int)", "tempfile.TemporaryDirectory().cleanup()", {}),
-                                        ("profiler", "", "later()", {"end": "x"}), ("profiler", "later()", "0", {"end": "x"})]:
+                                        ("profiler", "", "later()", {"end": "x"}), ("profile", "later()", "0", {"end": "x"})]:
             with self.subTest(module=module, top=top), tempfile.TemporaryDirectory(dir=self.lab.home) as root:
                 os.chmod(root, 0o755)
                 (path := pathlib.Path(root, "site-packages")).mkdir()
@@ -124,10 +124,31 @@ class DefaultPool(unittest.TestCase):
                 self.assertEqual(first.result(PATIENCE) == calls.submit(os.getpid).result(PATIENCE), not want)
 
     def test_a_destructor_runs_with_its_call(self):
+        text = "class Base:\n    def __del__(self, open=open): self.used and open('end', 'w').close()\nclass Log(Base): used = True\n"
+        for directory in "own", "site-packages":
+            with self.subTest(directory), tempfile.TemporaryDirectory(dir=self.lab.home) as root:
+                os.chmod(root, 0o755)
+                (path := pathlib.Path(root, directory)).mkdir()
+                (path / "logs.py").write_text(text)
+                calls = self.pool()
+                codes = "0", "setattr(Log(), 'used', False)", "globals().update(kept=Log())"
+                done = [calls.submit(self.work.use, str(path), "logs", code) for code in codes]
+                self.assertEqual([self.fetched(call.job) for call in done], [{}, {}, {"end": ""}])
+                self.assertEqual(len({call.result(PATIENCE) for call in done}), 1)
+
+    def test_a_daemon_thread_ends_with_its_call(self):
+        calls = self.pool()
+        for code in "threading.Thread(target=threading.Event().wait, daemon=True).start()", "t = threading.Timer(3600, int); t.daemon = True; t.start()":
+            before = calls.submit(os.getpid).result(PATIENCE)
+            calls.submit(self.work.change, code).result(PATIENCE)
+            self.assertNotEqual(calls.submit(os.getpid).result(PATIENCE), before, code)
+
+    def test_a_handler_from_the_start_of_python_runs_with_each_call(self):
         with tempfile.TemporaryDirectory(dir=self.lab.home) as path:
             os.chmod(path, 0o755)
-            pathlib.Path(path, "own.py").write_text("class Log:\n    def __del__(self, open=open): open('end', 'w').close()\nLOG = Log()")
-            self.assertEqual(self.fetched(self.pool().submit(self.work.use, path, "own", "0").job), {"end": ""})
+            pathlib.Path(path, "sitecustomize.py").write_text("import atexit; atexit.register(lambda: open('end', 'w').close())")
+            calls = self.pool(env={"PYTHONPATH": path})
+            self.assertEqual([self.fetched(calls.submit(int).job) for _ in range(2)], [{"end": ""}] * 2)
 
     def test_an_alarm_ends_with_its_call(self):
         calls = self.pool()
@@ -166,3 +187,4 @@ class DefaultPool(unittest.TestCase):
                 other = calls.submit(int, "x")
                 self.assertEqual((type(other.exception(PATIENCE)), other.job.refresh().info["attempt"]), (ValueError, 1))
         self.assertRaisesRegex(TypeError, "exception class", self.pool, retry_on="OSError")
+        self.assertRaisesRegex(TypeError, "max_attempts", lambda: self.pool(retry=1).submit(int))
