@@ -28,7 +28,7 @@ from .layout import Layout
 from .pathcheck import PathCheck
 from .pieces import SMALLEST, Pieces, blob_of
 from .script import CACHED, Generation, is_unimportable, versioning, with_cached_functions
-from .spec import _several, submission
+from .spec import _several, retry_policy, submission
 
 if TYPE_CHECKING:
     from .client import Client
@@ -81,7 +81,7 @@ class Template:
     """What the jobs of a pool have in common. Every call gets the project and the inputs as they are now."""
 
     def __init__(self, client: Client, python: str | None, keywords: Mapping[str, Any], options: Options) -> None:
-        retry = dict(keywords.get("retry") or {})
+        retry = retry_policy(keywords.get("retry"))
         retry["non_retryable"] = [*retry.get("non_retryable", ()), runner.MISMATCH]
         inputs = [] if keywords.get("inputs") is None else list(_several(keywords["inputs"]))
         self._body, self.blobs = submission([python or "python3"], {**keywords, "retry": retry, "inputs": inputs})

@@ -84,6 +84,13 @@ _moments = "not_before not_after".split()
 _shorthands = {"cpus": "cpu", "gpus": "gpu", "mem": "mem"}
 
 
+def retry_policy(value: Any) -> Dict[str, Any]:
+    """Returns a copy of the keyword ``retry``."""
+    if isinstance(value, (int, str)):
+        raise TypeError('retry takes a mapping, such as {"max_attempts": 3}, not %r' % (value,))
+    return dict(value or {})
+
+
 def submission(command: Optional[Iterable[Word]], job: Mapping[str, Any], placeholder: Optional[str] = None) -> Tuple[Dict[str, Any], List[Blob]]:
     """Returns the submission of a job, and the files that it ships. Placeholder is what
     stands for an array's items in its command."""
@@ -107,9 +114,7 @@ def submission(command: Optional[Iterable[Word]], job: Mapping[str, Any], placeh
     if "gpu_mem" in job:
         spec["gpu_mem"] = memory(job["gpu_mem"], "gpu_mem")
     if "retry" in job:
-        if isinstance(job["retry"], (int, str)):
-            raise TypeError('retry takes a mapping, such as {"max_attempts": 3}, not %r' % (job["retry"],))
-        spec["retry"] = dict(job["retry"])
+        spec["retry"] = retry_policy(job["retry"])
     _resources(spec, job)
     if "any_of" in job:
         spec["any_of"] = [_need(need) for need in job["any_of"]]
