@@ -20,8 +20,8 @@ const (
 	lightPatience = 25 * time.Millisecond  // the same, if they are light
 
 	idleTime     = 15 * time.Second // after which an idle runner ends
-	rivalledIdle = time.Second      // the same, if a job waits for its place
-	timeSlice    = 5 * time.Second  // how long a busy runner stays while another kind waits for its place, or a job unless it is its kind's first
+	rivalledIdle = time.Second      // the same, if a job waits for its place; only a kind's first stays longer if it is busy
+	timeSlice    = 5 * time.Second  // how long a busy runner stays while another kind waits for its place
 
 	// A runner that serves one actor ends after singleIdle. If other actors find no place for placementTime, it ends as soon
 	// as it is idle, or after singleSlice.
@@ -216,7 +216,7 @@ func (l *Lender) dispensable(r *runner) bool {
 		return true
 	case r.rival != NoRival && idle >= rivalledIdle:
 		return true
-	case (r.rival == RivalKind || r.rival == RivalJob && l.hasOlder(r)) && l.now-r.since >= timeSlice && r.used > r.since:
+	case r.used > r.since && (r.rival == RivalKind && l.now-r.since >= timeSlice || r.rival == RivalJob && l.now-r.since >= rivalledIdle && l.hasOlder(r)):
 		return true
 	case k.large && actorslots.IsLight(r.job.Spec.Labels):
 		return true

@@ -321,7 +321,7 @@ func TestBusyRunnersMakeWayForAJob(t *testing.T) {
 		if p.Pass(time.Millisecond); p.job("job").StartedAt != nil {
 			t.Fatal("the runners have left a slot free")
 		}
-		if p.Pass(30 * time.Second); p.job("job").StartedAt == nil || p.unfinished() == 0 {
+		if p.Pass(5 * time.Second); p.job("job").StartedAt == nil || p.unfinished() == 0 {
 			t.Errorf("the job is %s beside %d runners", p.job("job").State, p.unfinished())
 		}
 	})

@@ -96,6 +96,20 @@ func TestRunnerMovesToAFreedActorSlot(t *testing.T) {
 	l.wantClaim("w", 9, "job")
 }
 
+func TestExtraRunnersTakeOnlyUnwantedSlots(t *testing.T) {
+	l := fullLab(t, entropy.Policy{})
+	for _, id := range []string{"x", "y", "z"} {
+		l.submit(id, time.Hour, runner)
+	}
+	l.wantClaim("w", 9, "x")
+	l.now = l.now.Add(time.Minute)
+	l.submit("job", time.Hour, entropy.JobSpec{Tenant: "other", Priority: -5})
+	l.stop("a")
+	l.wantClaim("w", 9, "job")
+	l.stop("b")
+	l.wantClaim("w", 9, "y")
+}
+
 func TestActorSlotKeepsLimits(t *testing.T) {
 	for name, c := range map[string]struct {
 		policy entropy.Policy

@@ -37,10 +37,12 @@ func (n *node) lendsReservation(e entry) bool {
 	return !m.suffices(r)
 }
 
-// hasRunner reports whether a kind has a runner on the worker. Its further ones wait their turn for an ordinary slot, or a
-// busy kind would keep all jobs out.
-func (n *node) hasRunner(kind string) bool {
-	return slices.ContainsFunc(n.runners, func(l *lease) bool { return l.actorKind == kind })
+// isExtra reports whether a group's jobs are runners that would need an ordinary slot on the worker, although their kind has
+// a runner. They get only a slot that no job can use, or a busy kind would keep jobs out.
+func (p *Planner) isExtra(n *node, g *group) bool {
+	return g.actorKind != "" && !n.hasActorSlot(&g.needs[0]) && slices.ContainsFunc(p.nodes, func(host *node) bool {
+		return slices.ContainsFunc(host.runners, func(l *lease) bool { return l.actorKind == g.actorKind })
+	})
 }
 
 // wakeInstead returns the first woken actor that overtakes e and may start on the worker, with the index of the
@@ -51,7 +53,7 @@ func (p *Planner) wakeInstead(n *node, e entry, alternative int, now time.Time) 
 		return best, alternative
 	}
 	for _, g := range e.group.tenant.groups {
-		if !g.name.woken || g.jobs.Len() == 0 || !n.able.has(g.index) || !p.allowedOn(n, g) || n.hasRunner(g.actorKind) {
+		if !g.name.woken || g.jobs.Len() == 0 || !n.able.has(g.index) || !p.allowedOn(n, g) || p.isExtra(n, g) {
 			continue
 		}
 		if first := g.jobs.first(); first.overtakes(e) && (best.record == e.record || first.before(best)) {
