@@ -1,6 +1,7 @@
 package actors_test
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -217,6 +218,33 @@ func TestActorLogOutlivesTheKindsLaterRunners(t *testing.T) {
 			l.endRunner()
 		}
 		if chunk, err := l.sys.Log(context.Background(), entropy.LogQuery{JobID: first, Stream: "stdout"}); err != nil || string(chunk.Data) != "line 0\n" {
+			t.Errorf("the log is %q, %v", chunk.Data, err)
+		}
+	})
+}
+
+// A recent runner may have lines from the time of runners that the log no longer includes.
+func TestActorLogHasNoGaps(t *testing.T) {
+	inTurnLab(t, 1, func(l *turnLab) {
+		const turns = 150
+		var id entropy.JobID
+		for i := 1; i <= turns; i++ {
+			l.tellNamed("a", "0")
+			id = l.handle("a", oneTurn(uint64(i))).JobID
+			text := fmt.Appendf(nil, "k/a\t%d\t%[1]d\n", i)
+			if i == turns {
+				text = append([]byte("k/a\t1\t1\n"), text...)
+			}
+			_, err := l.sys.AppendLog(l.w.ctx, jobs.LogUpload{JobID: l.runner.JobID, AssignmentID: l.runner.AssignmentID, Stream: "stdout"}, text)
+			l.wantCode(err, "")
+			l.endRunner()
+		}
+		chunk, err := l.sys.Log(context.Background(), entropy.LogQuery{JobID: id, Stream: "stdout"})
+		want := ""
+		for i := turns - bytes.Count(chunk.Data, []byte("\n")) + 1; i <= turns; i++ {
+			want += fmt.Sprintln(i)
+		}
+		if err != nil || string(chunk.Data) != want || len(want) < 300 {
 			t.Errorf("the log is %q, %v", chunk.Data, err)
 		}
 	})

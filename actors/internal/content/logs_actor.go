@@ -39,8 +39,11 @@ func (s *Service) readActorLog(ctx context.Context, actor *entropy.Job, q *entro
 		return entropy.LogChunk{}, nil, entropy.Errorf(entropy.CodeNotFound, "the named actor %q has no attempts or members", actor.Spec.Named)
 	}
 	commits, unread := s.lastCommits(ctx, actor)
-	attempts, live, err := s.runnerAttempts(ctx, actor, commits)
-	log, err := actorLog{s.cfg.Store, q.Stream, turnoutput.Tag(*actor.Spec.Named), attempts, commits}, cmp.Or(err, unread)
+	log := actorLog{store: s.cfg.Store, stream: q.Stream, tag: turnoutput.Tag(*actor.Spec.Named), commits: commits}
+	live, err := s.addAttempts(ctx, &log, actor)
+	if err = cmp.Or(err, unread); q.Cursor != "" { // the start is behind it, however far the actor has moved on
+		log.start = 0
+	}
 	if q.Offset < 0 && err == nil {
 		_, err = log.each(ctx, from, func(line []byte) bool { q.Offset += int64(len(line)); return true })
 		q.Offset = max(q.Offset, 0)
@@ -62,25 +65,25 @@ func (s *Service) readActorLog(ctx context.Context, actor *entropy.Job, q *entro
 	})
 	q.Offset, q.Cursor = q.Offset+int64(len(data)), to.Encode()
 	var keys []string
-	for _, t := range attempts {
+	for _, t := range log.attempts {
 		keys = append(keys, logKey(t.AssignmentID))
 	}
 	return entropy.LogChunk{Data: data, Next: q.Offset, Cursor: q.Cursor, Attempt: 1, EOF: !full && (!live || actor.State.Terminal())}, keys, err
 }
 
-// runnerAttempts returns the attempts of the runners that may have run an actor's turns, oldest first, and whether one of
+// addAttempts gives a log the attempts of the runners that may have run the actor's turns, and reports whether one of
 // those runners is unfinished. Users read all logs of their tenant, but a runner's token reads only its own.
-func (s *Service) runnerAttempts(ctx context.Context, actor *entropy.Job, commits []commit) (attempts []entropy.Attempt, live bool, _ error) {
+func (s *Service) addAttempts(ctx context.Context, log *actorLog, actor *entropy.Job) (live bool, _ error) {
 	f := entropy.JobFilter{Tenant: actor.TenantName(), Name: actor.Spec.Named.Kind + "/", ActiveSince: actor.CreatedAt, OmitEnv: true, Limit: searchedRunners}
 	if actor.FinishedAt != nil {
 		f.Until = *actor.FinishedAt
 	}
 	page, err := s.cfg.Jobs.Journal.Jobs(ctx, f)
 	if err != nil {
-		return nil, false, err
+		return false, err
 	}
 	var ids []entropy.JobID
-	for _, c := range commits {
+	for _, c := range log.commits {
 		ids = append(ids, c.runner)
 	}
 	runners := slices.DeleteFunc(page.Jobs, func(j *entropy.Job) bool { return j.RunnerOf() == "" })
@@ -90,20 +93,24 @@ func (s *Service) runnerAttempts(ctx context.Context, actor *entropy.Job, commit
 			ids = append(ids, j.ID)
 		}
 	}
+	omits := len(runners) == searchedRunners || slices.ContainsFunc(runners, func(j *entropy.Job) bool { return !slices.Contains(ids, j.ID) })
+	if omits && actor.Version > searchedEvents && len(log.commits) > 1 { // the lines of earlier turns could have gaps
+		log.start = log.commits[1].first
+	}
 	slices.Sort(ids) // they ascend with time
 	who := core.PrincipalFrom(ctx)
-	attempts = slices.Clone(actor.Attempts) // from before runners existed
+	log.attempts = slices.Clone(actor.Attempts) // from before runners existed
 	for _, id := range slices.Compact(ids) {
 		j, err := s.cfg.Jobs.FindJob(ctx, id) // a listing omits some attempts
 		switch {
 		case entropy.ErrorCode(err) == entropy.CodeNotFound:
 		case err != nil:
-			return nil, false, err
+			return false, err
 		case j.FilesDeletedAt == nil && (who.Role != core.RoleJob || who.Name == string(id)):
-			attempts, live = append(attempts, j.Attempts...), live || !j.State.Terminal()
+			log.attempts, live = append(log.attempts, j.Attempts...), live || !j.State.Terminal()
 		}
 	}
-	return attempts, live, nil
+	return live, nil
 }
 
 // commit is a runner's commit of an actor's turns, or of a failure.
@@ -140,8 +147,9 @@ func endOf(j *entropy.Job) int64 {
 type actorLog struct {
 	store       Store
 	stream, tag string
-	attempts    []entropy.Attempt
+	attempts    []entropy.Attempt // the oldest first
 	commits     []commit
+	start       uint64 // the lines of earlier messages are left out
 }
 
 // source is the next line of one attempt.
@@ -231,7 +239,7 @@ func (l actorLog) eachOf(ctx context.Context, t *entropy.Attempt, offset int64, 
 			data = data[:n]
 		}
 		for line := range bytes.Lines(data) {
-			if own, number := turnoutput.Untag(line, l.tag); own != nil && !take(own, number) {
+			if own, number := turnoutput.Untag(line, l.tag); own != nil && (number == 0 || number >= l.start) && !take(own, number) {
 				return offset, nil
 			}
 			offset += int64(len(line))

@@ -29,7 +29,7 @@ func (s piecemeal) ReadLog(a entropy.AssignmentID, _ string, offset int64, _ int
 // Two runners write at once, and a reader gets each of the actor's lines once and whole.
 func TestActorLogFollowsConcurrentRunners(t *testing.T) {
 	store := piecemeal{logs: map[entropy.AssignmentID]string{}}
-	log := actorLog{store, "stdout", "account/ann\t", []entropy.Attempt{{AssignmentID: "old"}, {AssignmentID: "new"}}, []commit{{first: 1}}}
+	log := actorLog{store, "stdout", "account/ann\t", []entropy.Attempt{{AssignmentID: "old"}, {AssignmentID: "new"}}, []commit{{first: 1}}, 0}
 	write := func(a entropy.AssignmentID, text string) { store.logs[a] += text }
 	var err error
 	var cursor url.Values
