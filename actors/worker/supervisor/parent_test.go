@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves W-8: a job that kills its parent keeps running, and so do the other jobs. None counts as failed, and the next
@@ -60,6 +61,48 @@ func TestParentKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	if c := next().Completion; c.ExitCode == nil || *c.ExitCode != 4 || len(c.Notes) == 0 {
+		t.Errorf("the neighbor: %+v", c)
+	}
+}
+
+// A launcher that does not answer, as in an exec on a hung mount, is replaced. Its jobs go on.
+func TestParentHangs(t *testing.T) {
+	testenv.Integration(t)
+	t.Parallel()
+	dir := t.TempDir()
+	s := startSupervisor(t, sh("neighbor", fmt.Sprintf(
+		"cd %s; echo >runs; until [ -e stop ]; do sleep 0.01; done; kill -STOP $PPID; echo >stopped; until [ -e go ]; do sleep 0.01; done; exit 4", dir)))
+	awaitFile(t, dir+"/runs")
+	if _, err := s.client.Held(t.Context()); err != nil { // Held waits for the starts in progress
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(dir+"/stop", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	awaitFile(t, dir+"/stopped")
+	var seq uint64
+	next := func(it ...StartItem) jobs.Completion {
+		t.Helper()
+		if errs, err := s.client.Start(t.Context(), it); err != nil || len(errs) > 0 && errs[0] != nil {
+			t.Fatal(err, errs)
+		}
+		list, err := s.client.Exits(t.Context(), seq, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		seq = list[0].Completion.CompletionSeq
+		return list[0].Completion
+	}
+	if c := next(sh("waiting", "exit 3")); c.Outcome != jobs.OutcomeStopped || c.Reason != entropy.ReasonContract {
+		t.Errorf("the job that met the hang: %+v", c)
+	}
+	if c := next(sh("after", "exit 5")); c.ExitCode == nil || *c.ExitCode != 5 {
+		t.Errorf("the next job: %+v", c)
+	}
+	if err := os.WriteFile(dir+"/go", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if c := next(); c.ExitCode == nil || *c.ExitCode != 4 {
 		t.Errorf("the neighbor: %+v", c)
 	}
 }
