@@ -247,12 +247,16 @@ func (l *lab) hangMount(outcome) func() {
 	script := l.user("echo \"#!$LAB/nas/python\" >../script && chmod +x ../script && entropy submit --no-retry -- $LAB/script")
 	l.Until("entropy explain %s | grep 'does not respond'", script)
 	shipped := l.user("entropy submit --no-retry --input ../script -- ./script")
-	l.Until("entropy job %s | grep 'State *running'", shipped)
+	l.Until("entropy explain %s | grep 'script needs .*/nas/python, but .* does not respond'", shipped)
+	project := l.user("mkdir ../tool && cp ../script ../tool && cd ../tool && entropy submit --no-retry --project . -- ./script")
+	l.Until("entropy explain %s | grep 'script needs .*/nas/python, but .* does not respond'", project)
+	reader := l.user("entropy submit --no-retry -- cat $LAB/nas/data")
+	l.Until("entropy job %s | grep 'State *running'", reader)
 	l.Until("entropy status | grep 'ALARM.*the mount .*/nas does not respond on w'")
 	return func() {
-		l.user("entropy cancel %s %s %s", id, script, shipped)
-		l.Until("entropy job %s | grep 'State *canceled'", shipped)
+		l.user("entropy cancel %s %s %s %s %s", id, script, shipped, project, reader)
 		server.Kill()
+		l.Until("entropy job %s | grep 'State *canceled'", reader)
 		l.Until("! entropy status | grep 'the mount'")
 	}
 }

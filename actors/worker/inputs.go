@@ -43,6 +43,11 @@ func (n *Node) prepare(ctx context.Context, a *jobs.Assignment) (err error) {
 	} else if len(a.Spec.Inputs) > 0 {
 		err = n.fetchInputs(ctx, a)
 	}
+	if err == nil {
+		if hung := n.checkInterpreter(a); !committed(ctx) { // otherwise the job waits in its slot, which costs no attempt
+			err = hung
+		}
+	}
 	if err != nil || len(a.Checkpoints) == 0 || a.Spec.Checkpoint == nil || a.Spec.Handler != "" {
 		return err
 	}

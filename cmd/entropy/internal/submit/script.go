@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/mountguard"
 	"github.com/entropy-fabric/entropy/internal/files/runnable"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
@@ -134,7 +135,8 @@ func (f *Flags) checkInterpreter(name string, p runnable.Program) error {
 	if f.Spec.Image != "" || len(f.require) > 0 || f.worker != "" || runtime.GOOS != "linux" {
 		return nil
 	}
-	if missing := p.Missing(); missing != "" {
+	// An interpreter on a mount that does not respond is probably installed.
+	if missing, _ := mountguard.Read(p.Interpreter, func(string) (string, error) { return p.Missing(), nil }); missing != "" {
 		return cli.Usagef("%s needs the interpreter %s, which is not installed on this machine", name, missing).
 			WithHint("fix the script's #! line; if the workers have the interpreter, add --require os=linux to skip this check")
 	}
