@@ -348,9 +348,11 @@ class LateCode:
     """Notices code that could still run after a call, and write files: threads, exit handlers and destructors."""
 
     # Packages whose late code only keeps up or frees resources. One that is missing here costs speed, but no file.
-    _HARMLESS = {"PIL", "aiohttp", "anthropic", "astropy", "asyncpg", "certifi", "colorama", "dateutil", "entropy_fabric", "grpc",
-                 "h5py", "httpx", "huggingface_hub", "jax", "jaxlib", "llvmlite", "matplotlib", "numba", "numpy", "openai", "optree", "pandas",
-                 "polars", "psycopg", "psycopg_pool", "pyarrow", "pymongo", "redis", "scipy", "sqlalchemy", "torch", "tqdm", "urllib3", "xarray"}
+    _HARMLESS = {"PIL", "aiohttp", "anthropic", "astropy", "asyncpg", "certifi", "colorama", "dateutil", "entropy_fabric", "grpc", "h5py",
+                 "httpx", "huggingface_hub", "jax", "jaxlib", "joblib", "llvmlite", "matplotlib", "numba", "numpy", "openai", "openpyxl",
+                 "optree", "pandas", "polars", "psycopg", "psycopg_pool", "pyarrow", "pymongo", "redis", "scipy", "sqlalchemy", "torch",
+                 "tqdm", "urllib3", "xarray"}
+    _ENDING = 0.1  # seconds to wait for a thread, which may have been told to end
 
     def __init__(self) -> None:
         atexit: Any = __import__("atexit")
@@ -364,7 +366,7 @@ class LateCode:
     def any(self) -> bool:
         """Reports whether there is such code."""
         finalizers = getattr(sys.modules.get("multiprocessing.util"), "_finalizer_registry", ())
-        return self._registered or any(at_exit is not None for at_exit, _ in finalizers) or self._has_threads() or self._has_destructors()
+        return self._has_threads() or self._registered or any(at_exit is not None for at_exit, _ in [*finalizers]) or self._has_destructors()
 
     def _is_harmless(self, module: object) -> bool:
         """Reports whether a module, given by its name, is a part of Python or of one of those packages."""
@@ -388,7 +390,10 @@ class LateCode:
             module = getattr(getattr(thread, "_target", None) or type(thread), "__module__", None)
             is_harmless = thread.daemon and str(module).partition(".")[0] in self._HARMLESS
             if not is_harmless and not isinstance(thread, (threading._MainThread, threading._DummyThread)):
-                return True
+                if thread.ident:  # it has started
+                    thread.join(self._ENDING)
+                if thread.is_alive() or not thread.ident:
+                    return True
         return False
 
     def _has_destructors(self) -> bool:
