@@ -50,7 +50,7 @@ func Cluster(ctx context.Context, a *cli.App) error {
 	}
 	if !exists(marker) && dirid.OnNetwork(data) {
 		return cli.Usagef("cannot start a private cluster in %s: its databases are not safe on a network or FUSE file system", cli.Printable(data)).
-			WithHint("log in to your lab's cluster with entropy login, or export XDG_STATE_HOME as a directory on a local disk")
+			WithHint("log in to your lab's cluster with entropy login, or export XDG_STATE_HOME in your shell profile as a directory on a local disk")
 	}
 	lock, err := openLocked(marker)
 	if err != nil {
