@@ -110,6 +110,20 @@ func TestExtraRunnersTakeOnlyUnwantedSlots(t *testing.T) {
 	l.wantClaim("w", 9, "y")
 }
 
+func TestFurtherRunnerLeavesResourcesToAnOlderJob(t *testing.T) {
+	l, cpu := fullLab(t, entropy.Policy{}), entropy.Resources{"cpu": entropy.Unit}
+	l.setActorSlots("w", 32)
+	spec := runnerWith(func(s *entropy.JobSpec) { s.Resources = cpu })
+	l.stop("a")
+	l.submit("x", time.Hour, spec)
+	l.wantClaim("w", 9, "x")
+	l.submit("job", time.Hour, entropy.JobSpec{Resources: cpu})
+	l.now = l.now.Add(time.Second)
+	l.submit("y", time.Hour, spec)
+	l.stop("b")
+	l.wantClaim("w", 9, "job")
+}
+
 func TestActorSlotKeepsLimits(t *testing.T) {
 	for name, c := range map[string]struct {
 		policy entropy.Policy

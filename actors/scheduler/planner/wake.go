@@ -40,8 +40,13 @@ func (n *node) lendsReservation(e entry) bool {
 // isExtra reports whether a group's jobs are runners that would need an ordinary slot on the worker, although their kind has
 // a runner. They get only a slot that no job can use, or a busy kind would keep jobs out.
 func (p *Planner) isExtra(n *node, g *group) bool {
-	return g.actorKind != "" && !n.hasActorSlot(&g.needs[0]) && slices.ContainsFunc(p.nodes, func(host *node) bool {
-		return slices.ContainsFunc(host.runners, func(l *lease) bool { return l.actorKind == g.actorKind })
+	return g.actorKind != "" && !n.hasActorSlot(&g.needs[0]) && p.hasRunner(g.actorKind)
+}
+
+// hasRunner reports whether any worker has a runner of a kind. Only the first overtakes jobs.
+func (p *Planner) hasRunner(kind string) bool {
+	return kind != "" && slices.ContainsFunc(p.nodes, func(n *node) bool {
+		return slices.ContainsFunc(n.runners, func(l *lease) bool { return l.actorKind == kind })
 	})
 }
 
@@ -53,7 +58,7 @@ func (p *Planner) wakeInstead(n *node, e entry, alternative int, now time.Time) 
 		return best, alternative
 	}
 	for _, g := range e.group.tenant.groups {
-		if !g.name.woken || g.jobs.Len() == 0 || !n.able.has(g.index) || !p.allowedOn(n, g) || p.isExtra(n, g) {
+		if !g.name.woken || g.jobs.Len() == 0 || !n.able.has(g.index) || !p.allowedOn(n, g) || p.hasRunner(g.actorKind) {
 			continue
 		}
 		if first := g.jobs.first(); first.overtakes(e) && (best.record == e.record || first.before(best)) {
