@@ -58,8 +58,7 @@ func interpreterIn(d workspace.Dir, name string) string {
 	for _, dir := range dirs {
 		if f, err := os.OpenInRoot(dir, name); err == nil { // no link leads out of the job's files
 			f.Close()
-			p, _ := runnable.Read(filepath.Join(dir, name))
-			return p.Interpreter
+			return runnable.Interpreter(filepath.Join(dir, name))
 		}
 	}
 	return ""

@@ -228,8 +228,8 @@ func executable(path string) error {
 // askProgram returns once the file systems of a program and of its #! interpreter have answered. While one is down, the
 // caller then hangs in place of the launcher, which all runs share.
 func askProgram(path string) {
-	if p, _ := runnable.Read(path); p.Interpreter != "" { // NFS revalidates a file when it is opened; the start reports any problem
-		mountguard.Ask(p.Interpreter)
+	if interpreter := runnable.Interpreter(path); interpreter != "" { // NFS revalidates a file when it is opened
+		mountguard.Ask(interpreter)
 	}
 }
 

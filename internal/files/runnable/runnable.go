@@ -32,7 +32,7 @@ type Program struct {
 // Read examines the named file. If it cannot be executed, the error has [entropy.CodeInvalid], a one-sentence reason,
 // and a hint for fixing it.
 func Read(name string) (Program, error) {
-	head, err := readHead(name)
+	head, err := readHead(name, maxHead)
 	if err != nil {
 		return Program{}, err
 	}
@@ -41,20 +41,32 @@ func Read(name string) (Program, error) {
 
 // CheckText returns an error like that of [Read] if a shell on Linux would misread a script's encoding or line endings.
 func CheckText(name string) error {
-	head, err := readHead(name)
+	head, err := readHead(name, maxHead)
 	if err != nil {
 		return err
 	}
 	return checkText(name, head)
 }
 
-func readHead(name string) ([]byte, error) {
+// Interpreter returns the path in a file's #! line, or "". Like the kernel, it reads little and checks nothing.
+func Interpreter(name string) string {
+	head, _ := readHead(name, 256) // an unreadable file names none
+	line, _, _ := bytes.Cut(head, []byte("\n"))
+	if rest, script := bytes.CutPrefix(line, []byte("#!")); script {
+		for word := range bytes.FieldsSeq(rest) {
+			return string(word)
+		}
+	}
+	return ""
+}
+
+func readHead(name string, size int) ([]byte, error) {
 	f, err := jobfs.Open(name)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	head := make([]byte, maxHead)
+	head := make([]byte, size)
 	n, err := io.ReadFull(f, head)
 	if err != nil && err != io.EOF && !errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil, err
