@@ -366,7 +366,8 @@ class LateCode:
     def any(self) -> bool:
         """Reports whether there is such code."""
         finalizers = getattr(sys.modules.get("multiprocessing.util"), "_finalizer_registry", ())
-        return self._has_threads() or self._registered or any(at_exit is not None for at_exit, _ in [*finalizers]) or self._has_destructors()
+        return (self._has_threads() or self._registered or any(at_exit is not None for at_exit, _ in [*finalizers])
+                or self._has_destructors())
 
     def _is_harmless(self, module: object) -> bool:
         """Reports whether a module, given by its name, is a part of Python or of one of those packages."""

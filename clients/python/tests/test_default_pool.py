@@ -138,7 +138,8 @@ class DefaultPool(unittest.TestCase):
 
     def test_a_daemon_thread_ends_with_its_call(self):
         calls = self.pool()
-        for code in "threading.Thread(target=threading.Event().wait, daemon=True).start()", "t = threading.Timer(3600, int); t.daemon = True; t.start()":
+        for code in ("threading.Thread(target=threading.Event().wait, daemon=True).start()",
+                     "t = threading.Timer(3600, int); t.daemon = True; t.start()"):
             before = calls.submit(os.getpid).result(PATIENCE)
             calls.submit(self.work.change, code).result(PATIENCE)
             self.assertNotEqual(calls.submit(os.getpid).result(PATIENCE), before, code)
