@@ -20,7 +20,7 @@
 //
 // $PRIVATE holds the flags that keep entropy up off the default ports and off the network.
 // $STAGE/stored has the data of earlier releases from testdata/stored.
-// $FUSE is the path of FUSE's device. Outside the quick tier, $STAGE/examples is examples/actors, $STAGE/python has the Python client, and $STAGE/tools has uv.
+// Outside the quick tier, $STAGE/examples is examples/actors, $STAGE/python has the Python client, and $STAGE/tools has uv.
 //
 // The scripts in soak/ download software, and run only in the soak tier.
 //
@@ -79,7 +79,6 @@ func TestJourneys(t *testing.T) {
 			env.Setenv("PATH", bin+":/usr/bin:/bin")
 			env.Setenv("PRIVATE", "--listen 127.0.0.1:0 --nats-listen 127.0.0.1:0 --gossip-listen 127.0.0.1:0 --no-discovery")
 			env.Setenv("STAGE", stage)
-			env.Setenv("FUSE", fuseDevice())
 			env.Setenv("HOST_PATH", os.Getenv("PATH"))
 			env.Setenv("GORACE", os.Getenv("GORACE"))
 			for _, name := range []string{"CONTAINERS_CONF", "DOCKER_HOST", "CONTAINERD_ADDRESS"} {
