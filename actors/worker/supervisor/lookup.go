@@ -228,7 +228,8 @@ func executable(path string) error {
 // askProgram returns once the file systems of a program and of its #! interpreter have answered. While one is down, the
 // caller then hangs in place of the launcher, which all runs share.
 func askProgram(path string) {
-	if interpreter := runnable.Interpreter(path); interpreter != "" { // NFS revalidates a file when it is opened
+	mountguard.Ask(path) // opening it proves nothing, because NFS 4 may have delegated it to this host
+	if interpreter := runnable.Interpreter(path); interpreter != "" {
 		mountguard.Ask(interpreter)
 	}
 }
