@@ -90,7 +90,7 @@ func (p *parent) start(w *startRequest, a *jobs.Assignment) (int, *launcher, err
 		return p.start(w, a)
 	case err != nil:
 		p.log.Warn("the jobs' parent process is not responding")
-		if pid := p.findStarted(h, a.AssignmentID, asked); pid != 0 { // the job probably killed the launcher before it could reply
+		if pid := p.findStarted(h, a.AssignmentID, asked, childPIDs); pid != 0 { // the job probably killed the launcher before it could reply
 			return pid, h, nil
 		}
 		return 0, h, err
@@ -102,18 +102,17 @@ func (p *parent) start(w *startRequest, a *jobs.Assignment) (int, *launcher, err
 
 // findStarted returns the PID of the process that a dead launcher started for an assignment, or 0 if it started none.
 // The `asked` argument is the time of the start request, in the unit of [system.Process].Started.
-func (p *parent) findStarted(h *launcher, a entropy.AssignmentID, asked uint64) int {
+func (p *parent) findStarted(h *launcher, a entropy.AssignmentID, asked uint64, orphans func() []int) int {
 	for end := time.Now().Add(killTimeout); ; time.Sleep(time.Millisecond) {
 		halfway, ended := []int(nil), 0
-		for _, pid := range slices.DeleteFunc(childPIDs(), p.children.leads) { // this also skips the next launcher
-			if assignmentOf(pid, p.spool) == a {
+		for _, pid := range slices.DeleteFunc(orphans(), p.children.leads) { // this also skips the next launcher
+			switch early := isHalfway(pid); {
+			case assignmentOf(pid, p.spool) == a:
 				return pid
-			}
-			if h.startedLast(pid, asked) {
-				ended = pid
-			}
-			if isHalfway(pid) {
+			case early: // it has not run the program, so its end would not be the job's
 				halfway = append(halfway, pid)
+			case h.startedLast(pid, asked):
+				ended = pid
 			}
 		}
 		if len(halfway) == 0 || time.Now().After(end) {

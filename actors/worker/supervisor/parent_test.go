@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -104,6 +105,27 @@ func TestParentHangs(t *testing.T) {
 	}
 	if c := next(); c.ExitCode == nil || *c.ExitCode != 4 {
 		t.Errorf("the neighbor: %+v", c)
+	}
+}
+
+// A process that hangs before its exec is killed, and is not taken for the job. The service cannot read its environment.
+func TestHalfStartedProcessIsNotTheJob(t *testing.T) {
+	testenv.Integration(t)
+	asked, hung := startTicks(), exec.Command("/bin/sh", "-c", "read line", launcherFlag)
+	hung.Env, hung.SysProcAttr = []string{}, &syscall.SysProcAttr{Setsid: true}
+	if _, err := hung.StdinPipe(); err != nil {
+		t.Fatal(err)
+	}
+	if err := hung.Start(); err != nil {
+		t.Fatal(err)
+	}
+	await.Until(t, "its command line is visible", func() bool { return isHalfway(hung.Process.Pid) })
+	p := &parent{spool: "spool", children: new(children)}
+	if pid := p.findStarted(&launcher{pid: hung.Process.Pid}, "job", asked, func() []int { return []int{hung.Process.Pid} }); pid != 0 {
+		t.Errorf("process %d was taken for the job", pid)
+	}
+	if err := hung.Wait(); err == nil {
+		t.Error("the process was not killed")
 	}
 }
 
