@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/unknown"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/datadir"
@@ -33,6 +34,14 @@ func (n *Node) checkResultRoom(a *jobs.Assignment) error {
 	}
 	n.slots.admit(a.AssignmentID, owner)
 	return nil
+}
+
+// sizeOf returns the bytes that a result keeps on the disk until it is sent, with the job's last checkpoint.
+func (n *Node) sizeOf(r *result) int64 {
+	if !r.exit.Checkpoint {
+		return r.exit.Size()
+	}
+	return r.exit.Size() + checkpoint.At(n.workspaceOf(r).Path()).PendingSize()
 }
 
 // cramped reports whether the disk could not hold a result from each slot, if all were as large as the largest unsent one.

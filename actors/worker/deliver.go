@@ -118,7 +118,7 @@ func (o *outbox) add(ctx context.Context, r *result) {
 		r.answered, old.answered = old.answered, nil
 		<-o.room // the replaced result already holds a token
 	}
-	o.tracked[id], r.size = r, r.exit.Size()
+	o.tracked[id] = r
 	if delete(o.large, id); r.size >= largeResult {
 		o.large[id] = r
 	}
@@ -292,6 +292,7 @@ func (n *Node) pump(ctx context.Context, ex executor) {
 				r.exit.Relocate(n.workspaceOf(r).Path())
 			}
 			n.findLastCheckpoint(r)
+			r.size = n.sizeOf(r)
 			n.out.add(ctx, r)
 			after = exits[i].Completion.CompletionSeq
 		}

@@ -52,6 +52,24 @@ func (d Dir) hasReady() bool {
 // Pending reports whether the job has saved a checkpoint that is not uploaded yet.
 func (d Dir) Pending() bool { return d.Enabled() && (d.hasReady() || d.taken() != "") }
 
+// PendingSize returns the bytes of the checkpoints that are not uploaded yet.
+func (d Dir) PendingSize() (size int64) {
+	_ = d.within(func(work *os.Root) error { // what cannot be read is not uploaded either
+		for _, dir := range []string{readyDir, entryDir} {
+			_ = jobfs.Walk(work, dir, func(_ string, e fs.DirEntry, err error) error {
+				if err == nil && e.Type().IsRegular() {
+					if fi, err := e.Info(); err == nil {
+						size += fi.Size()
+					}
+				}
+				return nil
+			})
+		}
+		return nil
+	})
+	return size
+}
+
 // Thin removes superseded entries from ready/, so that a job that saves faster than the worker uploads does not
 // fill the disk.
 func (d Dir) Thin() error {
