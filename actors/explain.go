@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // withReassignTime returns a copy of a lost job whose RetryAt is the time at which the job will be reassigned. Periods
@@ -110,8 +111,13 @@ func (s *System) explainLease(j *entropy.Job, x *entropy.Explanation) {
 // explainUnfit adds a note to x if the job is running or lost and its worker has reported a fault, such as a full disk.
 func (s *System) explainUnfit(j *entropy.Job, x *entropy.Explanation) {
 	if t := j.LastAttempt(); t != nil && (j.State == entropy.Running || j.State == entropy.Lost) {
-		if w, _ := s.registry.Info(t.WorkerID); w.State == jobs.WorkerAlive && w.Unfit != "" {
+		w, _ := s.registry.Info(t.WorkerID)
+		if w.State == jobs.WorkerAlive && w.Unfit != "" {
 			x.Notes = append(x.Notes, fmt.Sprintf("its worker %s is unfit: %s", w.ID, w.Unfit))
+		}
+		if w.State == jobs.WorkerAlive && len(w.StuckMounts) > 0 {
+			x.Notes = append(x.Notes, fmt.Sprintf("on its worker %s, %s does not respond; if the job uses it, it hangs until the server is back",
+				w.ID, human.Some(w.StuckMounts, 5)))
 		}
 	}
 }

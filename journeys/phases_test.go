@@ -253,6 +253,7 @@ func (l *lab) hangMount(outcome) func() {
 	reader := l.user("entropy submit --no-retry -- cat $LAB/nas/data")
 	l.Until("entropy job %s | grep 'State *running'", reader)
 	l.Until("entropy status | grep 'ALARM.*the mount .*/nas does not respond on w'")
+	l.Sh("entropy explain %s | grep 'nas does not respond'", reader)
 	return func() {
 		l.user("entropy cancel %s %s %s %s %s", id, script, shipped, project, reader)
 		server.Kill()
