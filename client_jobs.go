@@ -15,7 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/transport"
 )
 
-// Spawn submits a job with a generated ID and returns its handle; see [Spawn].
+// Spawn submits a job and returns its handle; see [Spawn].
 func (c *Client) Spawn(ctx context.Context, spec JobSpec) (*Handle, error) {
 	return Spawn(ctx, c, spec)
 }

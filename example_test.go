@@ -4,6 +4,7 @@ package entropy_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -15,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
+	"github.com/entropy-fabric/entropy/job"
 )
 
 // Connect, run a command, follow its output and check how it ended.
@@ -47,7 +49,7 @@ func ExampleClient() {
 	// succeeded
 }
 
-// Wait returns no error for a job that fails. Check the job's state.
+// For a job that fails, Wait returns both the job and an error.
 func ExampleHandle_Wait() {
 	lab, stop := exampleClient() // see the example of Client
 	defer stop()
@@ -61,7 +63,7 @@ func ExampleHandle_Wait() {
 		log.Panic(err)
 	}
 	j, err := h.Wait(ctx)
-	if err != nil {
+	if _, failed := errors.AsType[*job.Failed](err); !failed {
 		log.Panic(err)
 	}
 	fmt.Printf("%s: %s\n", j.State, j.Message)

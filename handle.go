@@ -16,7 +16,10 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
+	"github.com/entropy-fabric/entropy/internal/format/childkey"
+	"github.com/entropy-fabric/entropy/internal/format/jobnotes"
 	"github.com/entropy-fabric/entropy/internal/format/lossless"
+	"github.com/entropy-fabric/entropy/internal/joberror"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/internal/transport"
 )
@@ -35,62 +38,73 @@ const (
 	restartFor  = 10 * time.Second // how long to wait for an unavailable control plane, which is usually just restarting
 )
 
-// Spawn submits one job with a generated ID and returns its handle. It retries through a restart of the control plane.
-// If the outcome of the submission is unknown, it retries with the same ID, which cannot create a duplicate, for up to
-// a minute or until ctx is done. The hint of a [CodeUnknown] error contains the ID.
+// Spawn submits one job and returns its handle; see [SpawnAll].
 func Spawn(ctx context.Context, s Service, spec JobSpec) (*Handle, error) {
-	h := &Handle{service: s, id: JobID(NewID())}
-	err := repeat(ctx, repeatFor, false, func() error {
-		results, err := s.Submit(ctx, []Submission{{ID: h.id, Spec: spec}})
-		if err != nil {
-			return err
-		}
-		if len(results) == 1 && results[0].Error != nil {
-			return results[0].Error
-		}
-		return nil
-	})
-	if ErrorCode(err) == CodeUnknown {
-		e := AsError(err).WithHint("check with `entropy job %s`, or submit again with the same ID", h.id)
-		return nil, transport.WithCause(e, err)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return h, nil
+	handles, err := SpawnAll(ctx, s, []Submission{{Spec: spec}})
+	return handles[0], err
 }
 
-// SpawnAll submits jobs in as few calls as possible and returns their handles in order. Like [Spawn], it retries
-// through a restart without creating duplicates. It generates an ID for each submission that has neither an ID nor a
-// key. A rejected submission has a nil handle, and the error gives the reason.
+// SpawnAll submits jobs in as few calls as possible and returns their handles in order. A rejected submission has a nil
+// handle, and the error gives the reason.
+//
+// A submission that has neither an ID nor a key gets a random ID. In a handler or an actor it gets a key instead, so that
+// the next attempt receives the same job. SpawnAll retries through a restart of the control plane without creating
+// duplicates, for up to a minute or until ctx is done. The hint of a [CodeUnknown] error contains an ID to look for.
 func SpawnAll(ctx context.Context, s Service, subs []Submission) ([]*Handle, error) {
-	handles := make([]*Handle, 0, len(subs))
+	handles, subs := make([]*Handle, len(subs)), slices.Clone(subs)
+	ctx, err := identify(ctx, s, subs)
+	if err != nil {
+		return handles, err
+	}
 	var refused []error
-	for batch := range slices.Chunk(slices.Clone(subs), MaxBatch) {
-		for i := range batch {
-			if batch[i].ID == "" && batch[i].IdempotencyKey == "" {
-				batch[i].ID = JobID(NewID())
-			}
-		}
+	for first := 0; first < len(subs); first += MaxBatch {
+		batch := subs[first:min(first+MaxBatch, len(subs))]
 		var results []SubmitResult
 		err := repeat(ctx, repeatFor, false, func() (err error) {
 			results, err = s.Submit(ctx, batch)
+			if err == nil && len(subs) == 1 && len(results) == 1 && results[0].Error != nil {
+				return results[0].Error
+			}
 			return err
 		})
-		if err != nil {
-			return append(handles, make([]*Handle, len(subs)-len(handles))...), errors.Join(append(refused, err)...)
+		if ErrorCode(err) == CodeUnknown && batch[0].ID != "" {
+			err = transport.WithCause(AsError(err).WithHint("check with `entropy job %s`, or submit again with the same ID", batch[0].ID), err)
 		}
-		for _, r := range results {
-			var h *Handle
+		if err != nil && refused == nil {
+			return handles, err
+		} else if err != nil {
+			return handles, errors.Join(append(refused, err)...)
+		}
+		for i, r := range results {
 			if r.Error == nil {
-				h = &Handle{service: s, id: r.ID}
+				handles[first+i] = &Handle{service: s, id: r.ID}
 			} else {
-				refused = append(refused, fmt.Errorf("submission %d: %w", len(handles), r.Error))
+				refused = append(refused, fmt.Errorf("submission %d: %w", first+i, r.Error))
 			}
-			handles = append(handles, h)
 		}
 	}
 	return handles, errors.Join(refused...)
+}
+
+// identify gives an ID or a key to each submission that has neither, and returns the context to submit them with.
+func identify(ctx context.Context, s Service, subs []Submission) (_ context.Context, err error) {
+	if childkey.InTurn(ctx) {
+		return ctx, Errorf(CodeInvalid, "a turn cannot submit through a client, because the turn may run again: use Turn.Start")
+	}
+	from := childkey.Of(ctx, s)
+	for i := 0; i < len(subs) && err == nil; i++ {
+		switch sub := &subs[i]; {
+		case sub.ID != "" || sub.IdempotencyKey != "":
+		case from.Counts == nil:
+			sub.ID = JobID(NewID())
+		default:
+			sub.IdempotencyKey, err = from.Next(&sub.Spec)
+		}
+	}
+	if from.AssignmentID != "" {
+		ctx = jobs.WithSpawner(ctx, from.Spawner)
+	}
+	return ctx, err
 }
 
 // Attach returns a handle for an existing job. It makes no request.
@@ -102,9 +116,10 @@ func (h *Handle) ID() JobID { return h.id }
 // Job returns the job's current state.
 func (h *Handle) Job(ctx context.Context) (*Job, error) { return h.service.Job(ctx, h.id) }
 
-// Wait blocks until the job has ended and returns it. A failed or canceled job is not an error; check Job.State. Wait
+// Wait blocks until the job has ended and returns it. If the job did not succeed, it also returns a *job.Failed. Wait
 // keeps retrying while the control plane is unavailable, and returns early only if ctx is done or on a permanent error.
-// If ArraySpec.MaxFailures holds the job or one that it depends on, Wait logs a warning with [log/slog] and keeps waiting.
+// It logs a warning with [log/slog] if a successful job has lost work, such as killed processes, and while
+// ArraySpec.MaxFailures holds the job or one that it depends on.
 func (h *Handle) Wait(ctx context.Context) (*Job, error) {
 	for warned := false; ; {
 		var done []*Job
@@ -116,12 +131,23 @@ func (h *Handle) Wait(ctx context.Context) (*Job, error) {
 		case err != nil:
 			return nil, err
 		case len(done) > 0:
-			return done[0], nil
+			return done[0], outcome(ctx, done[0])
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
 		}
 		warned = warned || warnIfStopped(ctx, h.service, h.id)
 	}
+}
+
+// outcome returns the error of a job that has ended, or else logs its notes.
+func outcome(ctx context.Context, j *Job) error {
+	if j.State != Succeeded {
+		return &joberror.Failed{Job: j}
+	}
+	for _, note := range jobnotes.Of(j) {
+		slog.WarnContext(ctx, "entropy: a job succeeded with a warning", "job", j.ID, "note", note) //nolint:sloglint // a Handle has no logger of its own
+	}
+	return nil
 }
 
 // Cancel requests cancellation of the job, retrying while the outcome is unknown. It returns the job's current state;

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/job"
 )
 
 // scripted is a fake Service. Each test supplies the methods that it needs.
@@ -131,7 +132,7 @@ func TestHandleWait(t *testing.T) {
 			return []*entropy.Job{{ID: "j", State: entropy.Failed}}, nil
 		}}
 		j, err := entropy.Attach(s, "j").Wait(t.Context())
-		if err != nil || j.State != entropy.Failed {
+		if failed, ok := errors.AsType[*job.Failed](err); !ok || failed.Job != j || j.State != entropy.Failed {
 			t.Fatalf("%+v %v", j, err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), await.Within(time.Minute))

@@ -117,13 +117,13 @@ func cancelReachesHandler(t *testing.T, serve serveFunc) {
 	<-g.started
 	must(call.Cancel(ctx))
 	equal(t, "the cause", (<-g.stopped).Error(), "the job was asked to stop: "+string(entropy.ReasonCancel))
-	equal(t, "the state", must(call.Wait(ctx)).State, entropy.Canceled)
+	equal(t, "the state", ended(call.Wait(ctx)).State, entropy.Canceled)
 }
 
 func timeoutReachesHandler(t *testing.T, serve serveFunc) {
 	limit := job.With(func(s *job.Spec) { s.RunTimeout = job.Duration(20 * time.Millisecond) })
 	call := must(work.Start(t.Context(), serve(t, work.Handle(newGate().handle)), "", limit, once))
-	j := must(call.Wait(t.Context())) // the handler returns only when its context ends
+	j := ended(call.Wait(t.Context())) // the handler returns only when its context ends
 	equal(t, "the state", j.State, entropy.Failed)
 	equal(t, "the end", j.Attempts[0].Reason, entropy.ReasonTimeout)
 	equal(t, "the message", j.Attempts[0].Message, "it exceeded its run timeout of 20ms")
@@ -158,7 +158,7 @@ func failures(t *testing.T, serve serveFunc) {
 		{strings.Repeat("e", 10_000), strings.Repeat("e", jobs.MaxMessage-3) + "...", "", 2},
 	} {
 		call := must(broken.Start(ctx, lab, c.how, twice))
-		j := must(call.Wait(ctx))
+		j := ended(call.Wait(ctx))
 		equal(t, "the state", j.State, entropy.Failed)
 		equal(t, "the number of attempts", len(j.Attempts), c.attempts)
 		equal(t, "the message", j.Attempts[0].Message, c.message)
@@ -189,7 +189,7 @@ func snooze(t *testing.T, serve serveFunc) {
 	}))
 	call := must(work.Start(t.Context(), lab, "", once))
 	equal(t, "the result", must(call.Result(t.Context())), "awake")
-	j := must(must(work.Start(t.Context(), lab, "", job.With(func(s *job.Spec) { s.Retry.NoRetry = true }))).Wait(t.Context()))
+	j := ended(must(work.Start(t.Context(), lab, "", job.With(func(s *job.Spec) { s.Retry.NoRetry = true }))).Wait(t.Context()))
 	equal(t, "a job that may not run again", j.State, entropy.Failed)
 	equal(t, "its exit code", *j.Attempts[0].ExitCode, jobs.ExitSnooze)
 }
@@ -242,7 +242,7 @@ func cancelTree(t *testing.T, serve serveFunc) {
 	<-g.started
 	must(call.Cancel(ctx))
 	<-g.stopped
-	equal(t, "the state", must(call.Wait(ctx)).State, entropy.Canceled)
+	equal(t, "the state", ended(call.Wait(ctx)).State, entropy.Canceled)
 }
 
 func mail(t *testing.T, serve serveFunc) {
@@ -299,9 +299,9 @@ func artifacts(t *testing.T, serve serveFunc) {
 	r, _, err := lab.OpenArtifact(ctx, must(must(work.Start(ctx, lab, "")).Wait(ctx)).ID, "out.txt")
 	equal(t, "the artifact", string(must(io.ReadAll(must(r, err)))), "kept")
 	r.Close()
-	j := must(must(work.Start(ctx, lab, "it fails", once)).Wait(ctx))
+	j := ended(must(work.Start(ctx, lab, "it fails", once)).Wait(ctx))
 	equal(t, "the number of files of a failed attempt", len(j.Attempts[0].Artifacts), 2)
-	j = must(must(work.Start(ctx, lab, "", job.With(func(s *job.Spec) { s.Artifacts = []string{"model.pt"} }))).Wait(ctx))
+	j = ended(must(work.Start(ctx, lab, "", job.With(func(s *job.Spec) { s.Artifacts = []string{"model.pt"} }))).Wait(ctx))
 	equal(t, "a job without a requested artifact", j.State, entropy.Failed)
 	equal(t, "its reason", j.Attempts[0].Reason, entropy.ReasonArtifact)
 }
@@ -319,7 +319,7 @@ func inputsAndSecrets(t *testing.T, serve serveFunc) {
 	_, err := work.Start(ctx, lab, in.Path, given)
 	equal(t, "the error before the upload", entropy.ErrorCode(err), entropy.CodeInvalid)
 	equal(t, "the error of the upload", lab.PutBlob(ctx, in.SHA256, in.Size, strings.NewReader("input")), nil)
-	equal(t, "a job whose secret is missing", must(must(work.Start(ctx, lab, in.Path, given)).Wait(ctx)).State, entropy.Failed)
+	equal(t, "a job whose secret is missing", ended(must(work.Start(ctx, lab, in.Path, given)).Wait(ctx)).State, entropy.Failed)
 	equal(t, "the error of writing the secret", os.WriteFile(secret, []byte("sesame\n"), 0o600), nil)
 	equal(t, "the result", must(work.Run(ctx, lab, in.Path, given)), "input sesame")
 }
@@ -342,7 +342,7 @@ func validation(t *testing.T, serve serveFunc) {
 // A real cluster would keep the job for a worker that runs commands. None can join here, so the test must not hang.
 func TestServeFailsACommand(t *testing.T) {
 	h := must(job.Start(t.Context(), entropytest.Serve(t, work.Handle(echo)), job.Spec{Command: []string{"true"}}))
-	j := must(h.Wait(t.Context()))
+	j := ended(h.Wait(t.Context()))
 	equal(t, "the state", j.State, entropy.Failed)
 	equal(t, "the message names the refusal", strings.Contains(j.Message, "this worker does not run jobs of this kind"), true)
 }
@@ -359,7 +359,7 @@ func dependencies(t *testing.T, serve serveFunc) {
 	equal(t, "whether the next is blocked", must(next.Job(ctx)).Blocked, true)
 	close(g.release)
 	equal(t, "the result", must(next.Result(ctx)), "next")
-	equal(t, "the number of attempts after a success", len(must(rescue.Wait(ctx)).Attempts), 0)
+	equal(t, "the number of attempts after a success", len(ended(rescue.Wait(ctx)).Attempts), 0)
 }
 
 func array(t *testing.T, serve serveFunc) {
@@ -424,4 +424,12 @@ func copies(t *testing.T, serve serveFunc) {
 	must(lab.Jobs(t.Context(), entropy.JobFilter{})).Jobs[0].Spec.Labels["a"] = "3"
 	j = must(call.Job(t.Context()))
 	equal(t, "the label and the result", j.Spec.Labels["a"]+string(j.Result), `1"x"`)
+}
+
+// ended returns the job of a call to Wait, whether or not it has succeeded.
+func ended(j *entropy.Job, err error) *entropy.Job {
+	if j == nil {
+		panic(err)
+	}
+	return j
 }

@@ -5,18 +5,16 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/childkey"
 	"github.com/entropy-fabric/entropy/internal/format/lossless"
 )
 
@@ -74,15 +72,16 @@ type Run struct {
 
 	received atomic.Pointer[uint64] // number of the last message that Receive yielded
 	ends     atomic.Pointer[uint64] // position of the last notice of a child's end that Receive yielded; nil unless Ends was used
-	mu       sync.Mutex
-	children map[string]int64 // number of children submitted, by spec hash
-	counters string           // if set, the counts are kept in files with this path prefix instead, so that processes can share them
+	children childkey.Counts
 }
 
 type runKey struct{}
 
 // With returns a context in which [Current] returns r. The caller of a [Func] must pass such a context.
-func (r *Run) With(ctx context.Context) context.Context { return context.WithValue(ctx, runKey{}, r) }
+func (r *Run) With(ctx context.Context) context.Context {
+	ctx = childkey.With(ctx, childkey.Attempt{Spawner: jobs.Spawner{JobID: r.JobID, AssignmentID: r.AssignmentID}, Counts: &r.children})
+	return context.WithValue(ctx, runKey{}, r)
+}
 
 // Current returns the running attempt from ctx, or nil outside a handler.
 func Current(ctx context.Context) *Run {
@@ -96,44 +95,6 @@ func Progress(ctx context.Context, done, total int64, note string) {
 	if r := Current(ctx); r != nil {
 		r.Report(jobs.Progress{Done: done, Total: total, Note: note})
 	}
-}
-
-// childKey returns a deterministic idempotency key for a child job, so that the next attempt gets the same child. It
-// returns "" outside a handler.
-func (r *Run) childKey(spec *Spec) (string, error) {
-	if r == nil {
-		return "", nil
-	}
-	sum := hashOf(spec)
-	n, err := r.count(sum)
-	return fmt.Sprintf("%s/%s/%d", r.JobID, sum, n), err
-}
-
-// count increments and returns the number of times that the attempt has submitted a spec with this hash.
-func (r *Run) count(sum string) (int64, error) {
-	if r.counters != "" {
-		return countInFile(r.counters + sum)
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.children == nil {
-		r.children = map[string]int64{}
-	}
-	r.children[sum]++
-	return r.children[sum], nil
-}
-
-// countInFile adds one to a counter that several processes share. It appends one byte to the file, which is atomic,
-// and the resulting file offset is the new count.
-func countInFile(path string) (n int64, err error) {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
-	if err != nil {
-		return 0, fmt.Errorf("open the state of this attempt: %w", err)
-	}
-	if _, err = f.WriteString("."); err == nil {
-		n, err = f.Seek(0, io.SeekCurrent)
-	}
-	return n, errors.Join(err, f.Close())
 }
 
 // TraceParent returns the attempt's W3C Trace Context value. To nest your own spans under the attempt, pass it to an

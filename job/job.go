@@ -23,17 +23,10 @@ package job
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
-	"log/slog"
-	"os"
-	"path/filepath"
-	"sync"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/connect"
-	"github.com/entropy-fabric/entropy/internal/format/jobnotes"
 )
 
 type (
@@ -102,10 +95,6 @@ func Start(ctx context.Context, lab Lab, spec Spec, options ...Option) (*Handle,
 
 // start submits several jobs with the same options.
 func start(ctx context.Context, lab Lab, specs []Spec, options []Option) ([]*Handle, error) {
-	if inTurn(ctx) {
-		err := entropy.Errorf(entropy.CodeInvalid, "a turn cannot submit through a client, because the turn may run again: use Turn.Start")
-		return make([]*Handle, len(specs)), err
-	}
 	subs := make([]entropy.Submission, len(specs))
 	for i, spec := range specs {
 		r := request{Spec: spec}
@@ -120,72 +109,13 @@ func start(ctx context.Context, lab Lab, specs []Spec, options []Option) ([]*Han
 		if r.unique != nil {
 			r.IdempotencyKey = r.unique.key(&r.Spec)
 		}
-		if r.IdempotencyKey == "" && r.ID == "" {
-			var err error
-			if r.IdempotencyKey, err = attemptOf(ctx, lab).childKey(&r.Spec); err != nil {
-				return make([]*Handle, len(specs)), err
-			}
-		}
 		subs[i] = r.Submission
-	}
-	if r := Current(ctx); r != nil {
-		ctx = jobs.WithSpawner(ctx, jobs.Spawner{JobID: r.JobID, AssignmentID: r.AssignmentID})
 	}
 	return entropy.SpawnAll(ctx, lab, subs)
 }
 
-// attemptOf returns the job attempt from which new jobs are being submitted. In a handler, that is the attempt in ctx.
-// In a program that runs as an actor's command, it is a Run shared by the whole process. Otherwise it is nil.
-func attemptOf(ctx context.Context, lab Lab) *Run {
-	if r := Current(ctx); r != nil {
-		return r
-	}
-	if c, ok := lab.(*entropy.Client); ok && c.Actor() != "" {
-		program := &Run{JobID: c.Actor()}
-		if progress := os.Getenv("ENTROPY_PROGRESS"); progress != "" { //nolint:forbidigo // the worker sets it for this program
-			program.counters = filepath.Join(filepath.Dir(progress), "entropy-"+os.Getenv("ENTROPY_ASSIGNMENT_ID")+"-go-") //nolint:forbidigo // likewise
-		}
-		r, _ := programs.LoadOrStore(c.Actor(), program)
-		return r.(*Run)
-	}
-	return nil
-}
-
-// programs caches the *Run that attemptOf creates when this process runs as an actor's command. The key is the job ID.
-var programs sync.Map
-
-// Failed is the error of a job that did not succeed.
-type Failed struct {
-	Job *Job
-}
-
-// Error describes how the job ended and why.
-func (f *Failed) Error() string {
-	why := f.Job.Message
-	if why == "" {
-		why = string(f.Job.Reason)
-	}
-	return fmt.Sprintf("job %s %s: %s", f.Job.ID, f.Job.State, why)
-}
-
-// Unwrap returns the [Error] that the job has failed with, or nil.
-func (f *Failed) Unwrap() error { return decodeError(f.Job.Result) }
-
-// Wait waits for a job to end and returns it. The error is a [Failed] if the job did not succeed. Wait retries through
-// restarts of the control plane. If a successful job has lost work, such as killed processes, Wait logs that with [log/slog].
-func Wait(ctx context.Context, h *Handle) (*Job, error) {
-	j, err := h.Wait(ctx)
-	if err != nil {
-		return j, err
-	}
-	if j.State != entropy.Succeeded {
-		return j, &Failed{j}
-	}
-	for _, note := range jobnotes.Of(j) {
-		slog.WarnContext(ctx, "entropy: a job succeeded with a warning", "job", j.ID, "note", note) //nolint:sloglint // a Lab has no logger of its own
-	}
-	return j, nil
-}
+// Wait is the same as h.Wait.
+func Wait(ctx context.Context, h *Handle) (*Job, error) { return h.Wait(ctx) }
 
 // WholeOutput is the same as [Output].
 func WholeOutput(ctx context.Context, lab Lab, spec Spec, options ...Option) ([]byte, error) {
@@ -199,7 +129,7 @@ func Output(ctx context.Context, lab Lab, spec Spec, options ...Option) ([]byte,
 	if err != nil {
 		return nil, err
 	}
-	j, err := Wait(ctx, h)
+	j, err := h.Wait(ctx)
 	if j == nil {
 		return nil, err
 	}

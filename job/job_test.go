@@ -369,3 +369,28 @@ func TestConcurrentReceives(t *testing.T) {
 		t.Errorf("got %d, %v", got, err)
 	}
 }
+
+// Spawn behaves as Start does: the next attempt of a handler gets the same job, and Wait reports its failure.
+func TestSpawnInARetry(t *testing.T) {
+	broken, driver := job.Define[int, int]("broken"), job.Define[int, int]("driver")
+	refusal := &job.Error{Code: "refused"}
+	var runs atomic.Int32
+	var lab job.Lab
+	lab = entropytest.Serve(t, broken.Handle(func(context.Context, int) (int, error) { runs.Add(1); return 0, job.Permanent(refusal) }),
+		driver.Handle(func(ctx context.Context, _ int) (int, error) {
+			h, err := entropy.Spawn(ctx, lab, job.Spec{Handler: "broken", Payload: []byte("1")})
+			if err != nil {
+				return 0, job.Permanent(err)
+			}
+			if j, err := h.Wait(ctx); !errors.Is(err, refusal) || j.State != entropy.Failed {
+				t.Errorf("Wait: %v", err)
+			}
+			if job.Current(ctx).Attempt == 1 {
+				return 0, job.RetryAfter(errors.New("crash"), time.Millisecond)
+			}
+			return 0, nil
+		}))
+	if _, err := driver.Run(t.Context(), lab, 0); err != nil || runs.Load() != 1 {
+		t.Errorf("%d runs: %v", runs.Load(), err)
+	}
+}

@@ -2,7 +2,6 @@ package job
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"iter"
@@ -35,7 +34,7 @@ type Call[Out any] struct {
 
 // Result waits for the job and returns its output. The error is a [Failed] if the job did not succeed.
 func (c *Call[Out]) Result(ctx context.Context) (out Out, err error) {
-	j, err := Wait(ctx, c.Handle)
+	j, err := c.Wait(ctx)
 	if err != nil {
 		return out, err
 	}
@@ -144,7 +143,7 @@ func Each[Out any](ctx context.Context, lab Lab, calls []*Call[Out]) iter.Seq[Do
 // outcomeOf converts a finished job to its outcome.
 func outcomeOf[Out any](j *Job) (d Done[Out]) {
 	if j.State != entropy.Succeeded {
-		d.Err = &Failed{j}
+		d.Err = &Failed{Job: j}
 		return d
 	}
 	d.Out, d.Err = resultOf[Out](j)
@@ -167,14 +166,5 @@ func (p *period) key(spec *Spec) string {
 	if p.every > 0 {
 		now = strconv.FormatInt(time.Now().UTC().Truncate(p.every).Unix(), 36)
 	}
-	return "unique-" + now + "-" + hashOf(spec)
-}
-
-// hashOf returns a short hash that identifies a spec.
-func hashOf(spec *Spec) string {
-	sum, err := spec.SpecHash()
-	if err != nil {
-		sum = fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%+v", spec))) // the submission will be rejected anyway
-	}
-	return sum[:24]
+	return "unique-" + now + "-" + childkey.Hash(spec)
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/childkey"
 	"github.com/entropy-fabric/entropy/internal/format/lossless"
 	"github.com/entropy-fabric/entropy/internal/format/turnoutput"
 )
@@ -56,7 +57,7 @@ func (r *runner[S, M]) newLoan(lent *jobs.Loan, reply *jobs.LoanReply) *loan[S, 
 
 // run runs the turns, and calls report once: when they have ended, or when one has exceeded the timeout.
 func (l *loan[S, M]) run(ctx context.Context, timeout time.Duration, report func(outcome)) {
-	ctx, cancel := context.WithCancelCause(l.own.With(context.WithValue(ctx, turnKey{}, true)))
+	ctx, cancel := context.WithCancelCause(l.own.With(childkey.WithTurn(ctx)))
 	failure := errGoexit
 	defer func() {
 		l.end(failure, report)

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
+	"github.com/entropy-fabric/entropy/internal/format/childkey"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -110,7 +111,7 @@ func (a ActorRef[M]) message(body any) (m jobs.NamedMessage, err error) {
 
 // store sends a message until the control plane confirms it.
 func (a ActorRef[M]) store(ctx context.Context, lab Lab, body M, wait time.Duration, options []entropy.SendOption) (*delivery, error) {
-	if inTurn(ctx) {
+	if childkey.InTurn(ctx) {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "a turn cannot send through a client, because the turn may run again: use Turn.Send")
 	}
 	var out jobs.Outgoing

@@ -42,10 +42,6 @@ type recipient interface {
 	message(body any) (jobs.NamedMessage, error)
 }
 
-type turnKey struct{}
-
-func inTurn(ctx context.Context) bool { return ctx.Value(turnKey{}) != nil }
-
 // Context returns a context that is canceled when the turn times out or its runner must stop. [Current] accepts it.
 func (t *Turn) Context() context.Context { return t.ctx }
 

@@ -4,7 +4,6 @@ package jobnotes
 import (
 	"slices"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/files/installed"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
@@ -16,7 +15,7 @@ func Routine(note string) bool {
 }
 
 // Of returns the notes of a job's last attempt, and those of earlier attempts that affect its result.
-func Of(j *entropy.Job) (notes []string) {
+func Of(j *jobs.Job) (notes []string) {
 	for i := range j.Attempts {
 		t := &j.Attempts[i]
 		for _, note := range t.Notes {
@@ -37,19 +36,19 @@ const Rerun = "it succeeded only in a later attempt, which started from files th
 
 // reran reports whether a job succeeded only on the files that an earlier attempt left in its directory, although it
 // is not made to continue.
-func reran(j *entropy.Job) bool {
+func reran(j *jobs.Job) bool {
 	started := 0
 	for i := range j.Attempts {
 		if j.Attempts[i].StartedAt != nil {
 			started++
 		}
 	}
-	saved := func(t entropy.Attempt) bool {
+	saved := func(t jobs.Attempt) bool {
 		return t.Usage != nil || slices.ContainsFunc(t.Deliveries, func(d jobs.FileDelivery) bool { return !d.Recovered })
 	}
 	if n := len(j.Attempts); n > 1 && j.Spec.Here != nil && j.Spec.Here.Copy && !slices.ContainsFunc(j.Attempts[:n-1], saved) {
 		return false // the files of a lost copy are not passed on
 	}
 	runs := max(started, 1+j.Failures+j.Losses) // a listing has only one attempt
-	return runs > 1 && j.State == entropy.Succeeded && (j.Spec.Here != nil || j.Spec.Cwd != "") && j.Spec.Checkpoint == nil && !j.Spec.Actor
+	return runs > 1 && j.State == jobs.Succeeded && (j.Spec.Here != nil || j.Spec.Cwd != "") && j.Spec.Checkpoint == nil && !j.Spec.Actor
 }

@@ -73,7 +73,9 @@ func inGo(ctx context.Context, x Case) (Answer, error) {
 	j, whole := found.Job, client.WithRetries()
 	switch x.Verb {
 	case "wait":
-		j, err = entropy.Attach(whole, j.ID).Wait(ctx)
+		if j, err = entropy.Attach(whole, j.ID).Wait(ctx); j != nil {
+			err = nil // the answer has the job's state
+		}
 	case "poll":
 		var done []*entropy.Job
 		if done, err = whole.Wait(ctx, []entropy.JobID{j.ID}, 100*time.Millisecond); len(done) == 0 {

@@ -65,8 +65,9 @@ var aboveLayers = []string{"internal/connect", "internal/failover", "internal/te
 
 // The internal packages that the root and api import.
 const (
-	belowRoot = "internal/retry internal/transport internal/format/compression internal/format/lossless"
-	belowAPI  = "internal/format/fastjson internal/format/joblabel internal/format/lazyregexp internal/format/patch " +
+	belowRoot = "internal/retry internal/transport internal/format/compression internal/format/lossless " +
+		"internal/format/childkey internal/format/jobnotes internal/joberror"
+	belowAPI = "internal/format/fastjson internal/format/joblabel internal/format/lazyregexp internal/format/patch " +
 		"internal/format/reasons internal/format/runnerid internal/format/sendactor internal/format/turnlog"
 )
 
