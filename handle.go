@@ -49,7 +49,8 @@ func Spawn(ctx context.Context, s Service, spec JobSpec) (*Handle, error) {
 //
 // A submission that has neither an ID nor a key gets a random ID. In a handler or an actor it gets a key instead, so that
 // the next attempt receives the same job. SpawnAll retries through a restart of the control plane without creating
-// duplicates, for up to a minute or until ctx is done. The hint of a [CodeUnknown] error contains an ID to look for.
+// duplicates, for up to a minute or until ctx is done. After [CodeUnknown], submit again with the same ID or key;
+// the hint contains a generated ID.
 func SpawnAll(ctx context.Context, s Service, subs []Submission) ([]*Handle, error) {
 	handles, subs := make([]*Handle, len(subs)), slices.Clone(subs)
 	ctx, err := identify(ctx, s, subs)
@@ -98,7 +99,7 @@ func identify(ctx context.Context, s Service, subs []Submission) (_ context.Cont
 		case from.Counts == nil:
 			sub.ID = JobID(NewID())
 		default:
-			sub.IdempotencyKey, err = from.Next(&sub.Spec)
+			sub.IdempotencyKey, err = from.Next(sub)
 		}
 	}
 	if from.AssignmentID != "" {

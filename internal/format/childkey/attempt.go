@@ -3,6 +3,7 @@ package childkey
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -64,8 +65,12 @@ func Of(ctx context.Context, service any) Attempt {
 }
 
 // Next returns a [Counted] key for a child job, so that the next attempt gets the same child.
-func (a Attempt) Next(spec *jobs.JobSpec) (string, error) {
-	sum := Hash(spec)
+func (a Attempt) Next(sub *jobs.Submission) (string, error) {
+	sum := Hash(&sub.Spec)
+	if sub.Array != nil {
+		array, _ := json.Marshal(sub.Array) // it has only strings and numbers
+		sum = fmt.Sprintf("%.12x", sha256.Sum256(append(array, sum...)))
+	}
 	n, err := a.Counts.add(sum)
 	return fmt.Sprintf("%s/%s/%d", a.JobID, sum, n), err
 }
