@@ -28,8 +28,8 @@ func (a *Analyzer) Adopt(entity, step string, at time.Time) bool {
 		a.adoptOutcomes(s, at)
 	}
 	a.adoptStreaks(s, at)
-	if w, ok := a.values.Peek(id); ok && w.openGauge() != nil {
-		a.levelEnded(w, at, EndedAdopted)
+	if w, ok := a.values.Peek(id); ok && w.isOpen() {
+		a.valuesEnded(w, at, EndedAdopted)
 		a.values.Remove(id) // relearned from the next value
 	}
 	if a.adoptAbsences(s, at); len(a.ended) == ended {

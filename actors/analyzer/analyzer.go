@@ -27,7 +27,6 @@ type Analyzer struct {
 	keys      recent
 	discovery *detect.Discovery // limits false alarms from tests of windows (batches of observations)
 	whole     *detect.Discovery // limits false alarms for whole cases
-	numbers   *detect.Discovery // limits false alarms for numeric values
 	scratch   sketch.Histogram  // reused by baseline.Mix
 	parts     []baseline.Part   // reused by branch
 	mixed     map[mixID]*mixed
@@ -78,7 +77,7 @@ func New(c Config) *Analyzer {
 	a.outages = make(map[string]*outage)
 	a.keys.size = a.config.Remember
 	a.discovery = detect.NewDiscovery(a.config.windows())
-	a.whole, a.numbers = detect.NewDiscovery(a.config.singles()), detect.NewDiscovery(a.config.singles())
+	a.whole = detect.NewDiscovery(a.config.singles())
 	a.series = lru.New[seriesID](a.config.Series, a.forget)
 	a.cases = lru.New[string](a.config.Cases, func(c *openCase) {
 		a.waits.disarm(&c.wait)
@@ -89,7 +88,7 @@ func New(c Config) *Analyzer {
 		}
 		a.absentEnded(&c.wait, c.wait.due, EndedForgotten)
 	})
-	a.values = lru.New[seriesID](a.config.Values, func(w *watched) { a.levelEnded(w, w.latest, EndedForgotten) })
+	a.values = lru.New[seriesID](a.config.Values, func(w *watched) { a.valuesEnded(w, w.latest, EndedForgotten) })
 	a.mayFail = lru.New[seriesID, struct{}](a.config.Series, nil)
 	return a
 }
@@ -118,7 +117,7 @@ func (a *Analyzer) Health() Health {
 		h.Unlearned += k.model.Dropped()
 	}
 	h.Tests, h.Limit = a.discovery.Tests(), a.discovery.Limit(a.tested)
-	h.Expected = a.discovery.Expected(a.tested) + a.whole.Share()*float64(a.whole.Tests()) + a.numbers.Share()*float64(a.numbers.Tests())
+	h.Expected = a.discovery.Expected(a.tested) + a.whole.Share()*float64(a.whole.Tests())
 	return h
 }
 

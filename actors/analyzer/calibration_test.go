@@ -73,7 +73,7 @@ func TestBitsAreCalibrated(t *testing.T) {
 			a.Advance(o.At)
 		}
 	}
-	for _, channel := range []string{windowed, Run, Outcome, Missing, Value, Transition, Sequence} {
+	for _, channel := range []string{windowed, Run, Outcome, Missing, Transition, Sequence} {
 		if tries[channel] < 200*(days-learned)/(70-learned) {
 			t.Errorf("%s: only %d were looked at", channel, tries[channel])
 			continue

@@ -163,9 +163,11 @@ var sentences = map[string]func(f *facts, said []string) []any{
 		is, was := quantileOf(f.since, 0.5), quantileOf(f.before, 0.5)
 		return []any{is, was, math.Abs(numberIn(said[2])*float64(was)/float64(is)-1) < 0.25, f.since[0].At}
 	},
-	"above its usual range since #, # on #; # earlier numbers lay between # and #, apart from outliers": func(f *facts, said []string) []any {
-		within := countIf(f.before, func(o Observation) bool { return o.Value >= numberIn(said[4]) && o.Value <= numberIn(said[5]) })
-		return []any{f.since[0].At, int(f.newest().Value), f.newest().At, float64(within) >= 0.95*numberIn(said[3]), true, f.since[0].Value > numberIn(said[5])}
+	"too high since #, # on # #; about # is usual then": func(f *facts, said []string) []any { return missedValue(f, said, 1) },
+	"too low since #, # on # #; about # is usual then":  func(f *facts, said []string) []any { return missedValue(f, said, -1) },
+	"too low since #, # on # #; it was about # just before": func(f *facts, said []string) []any {
+		recent := numberIn(said[4])
+		return append(missedValue(f, said, -1)[:4], recent > f.before[0].Value-20 && recent < f.since[0].Value)
 	},
 	"# came at #, as in # of the # other recent cases": func(f *facts, _ []string) []any {
 		return []any{f.Step, f.newest().At, f.casesWith(1) - 1, len(f.cases) - 1}
@@ -181,11 +183,6 @@ var sentences = map[string]func(f *facts, said []string) []any{
 	"# cases in a row since # ended without #; # of the # before did": func(f *facts, said []string) []any {
 		ended := len(f.cases) - 1 // the newest has not been judged
 		return []any{ended - len(f.before), monday.Add(time.Duration(len(f.before)) * claimPeriod), f.Step, 0, int(numberIn(said[4])) <= len(f.before)}
-	},
-	"below its usual range since #, # on #; # earlier numbers lay between # and #, apart from outliers": func(f *facts, said []string) []any {
-		first := slices.IndexFunc(f.since, func(o Observation) bool { return o.Value < numberIn(said[4]) })
-		within := countIf(f.before, func(o Observation) bool { return o.Value >= numberIn(said[4]) && o.Value <= numberIn(said[5]) })
-		return []any{f.since[first].At, int(f.newest().Value), f.newest().At, float64(within) >= 0.95*numberIn(said[3]), true, said[4] != said[5]}
 	},
 	"# has not come in #, since #; half come within #, 99 % within #": func(f *facts, said []string) []any {
 		return []any{!slices.Contains(f.cases[f.Case()], said[0]), f.At.Sub(f.since[0].At), f.since[0].At, roughly(claimGap), roughly(claimGap)}
@@ -215,6 +212,13 @@ var sentences = map[string]func(f *facts, said []string) []any{
 		first := slices.IndexFunc(f.events, func(o Observation) bool { return o.Case == f.Case() })
 		return []any{f.events[first].At, followed(f.Case(), said[1]), true, same, len(f.cases) - 1, followed("0", said[5])}
 	},
+}
+
+// missedValue returns the facts of an alarm about values that lie above (1) or below (-1) the usual ones.
+func missedValue(f *facts, said []string, side float64) []any {
+	usual, newest := numberIn(said[4]), f.newest()
+	first := slices.IndexFunc(f.since, func(o Observation) bool { return side*(o.Value-usual) > 0 })
+	return []any{f.since[first].At, int(newest.Value), newest.At.Format("Mon"), newest.At, math.Abs(usual-f.before[0].Value) < 20}
 }
 
 // faultyRuns returns the runs of a job with one of four kinds of fault.

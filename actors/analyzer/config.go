@@ -9,7 +9,7 @@ import (
 // Config sets an Analyzer's limits. The zero value selects the defaults, at which its accuracy was measured.
 type Config struct {
 	Series    int                    // (entity, step) pairs remembered; 0 means 100,000
-	Values    int                    // (entity, step) pairs whose numeric values are tracked, about 27 KiB each; 0 means 4,096
+	Values    int                    // (entity, step) pairs whose numeric values are tracked, about 12 KiB each; 0 means 4,096
 	Cases     int                    // open cases remembered; 0 means 100,000
 	Kinds     int                    // kinds of entities whose order of steps is learned; 0 means 64
 	Window    int                    // size of a window, a batch of observations that are tested together; 0 means 50

@@ -67,7 +67,7 @@ func (a *Analyzer) finish(e *episode, entity, step, channel string, at time.Time
 		return
 	}
 	end := Ended{Entity: entity, Step: step, Channel: channel, From: e.from, At: at, How: how, Repeats: e.escalations}
-	if channel != Value { // skip numeric series: the usual range that the text quotes may include the faulty values by now
+	if channel != Value { // an alarm about numbers keeps its own text
 		end.Why = a.Present(entity, step, channel)
 	}
 	a.ended = append(a.ended, end)

@@ -25,30 +25,14 @@ func (a *Analyzer) followMute(s *series, at time.Time) {
 		a.windowEnded(s, at, EndedGivenUp)
 	}
 	a.finishStreaks(s, from, at, EndedGivenUp)
-	if w, ok := a.values.Peek(s.seriesID); ok {
-		a.restartLevels(w, from, at)
+	if w, ok := a.values.Peek(s.seriesID); ok && !(w.isOpen() && w.opened.Before(from)) {
+		a.valuesEnded(w, at, EndedGivenUp)
+		w.detector.Restart()
 	}
 	if x := s.outcomes; x != nil {
 		if x.now, x.cases, x.lastP = nil, nil, 0; !x.opened.Before(from) {
 			a.outcomesEnded(s, at, EndedGivenUp)
 		}
-	}
-}
-
-// restartLevels discards the out-of-range values that a numeric series counted during a mute. An alarm is identified by
-// the time of its first out-of-range value. Without this reset, an alarm after the mute would have the same start time
-// as the muted alarm and be mistaken for it.
-func (a *Analyzer) restartLevels(w *watched, from, at time.Time) {
-	if g := w.openGauge(); g != nil {
-		if w.raised.Before(from) {
-			return
-		}
-		a.levelEnded(w, at, EndedGivenUp)
-		g.ended = time.Time{} // a fault that continues is no relapse
-	}
-	w.block, w.hour = average{}, average{}
-	for _, g := range w.gauges() {
-		g.outside, g.excess = 0, 0
 	}
 }
 

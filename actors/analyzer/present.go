@@ -22,10 +22,8 @@ func (a *Analyzer) Present(entity, step, channel string) string {
 	case channel == Absent && s.members != nil && s.members.isOpen():
 		return a.absentWords(s)
 	}
-	if w, ok := a.values.Peek(id); ok && channel == Value {
-		if g := w.openGauge(); g != nil {
-			return a.levelWords(w, g)
-		}
+	if w, ok := a.values.Peek(id); ok && channel == Value && w.isOpen() {
+		return a.missWords(new(w.detector.Latest()))
 	}
 	return ""
 }
@@ -90,28 +88,4 @@ func (a *Analyzer) failureWords(s *series) string {
 		verb += ", counting each entity's first run"
 	}
 	return fmt.Sprintf("%s; %s before %s", what, before, verb)
-}
-
-// reading is a value that a gauge has tested. x is its offset from base.
-type reading struct {
-	at      time.Time
-	x, base float64
-}
-
-// levelWords describes the newest number of a gauge that was outside its range.
-func (a *Analyzer) levelWords(w *watched, g *gauge) string {
-	e, r, side := g.against, g.outlier, "below"
-	if r.x > e.high {
-		side = "above"
-	}
-	words := distinct(r.base+r.x, r.base+e.low, r.base+e.high)
-	now, before := words[0], fmt.Sprintf("%.0f earlier numbers", e.n)
-	switch g {
-	case &w.mean:
-		now, before = now+" on average", "earlier averages"
-	case &w.daily:
-		now, before = now+" on average", "at this time of day it"
-	}
-	return fmt.Sprintf("%s its usual range since %s, %s on %s; %s lay between %s and %s, apart from outliers",
-		side, a.stamp(g.left), now, a.stamp(r.at), before, words[1], words[2])
 }

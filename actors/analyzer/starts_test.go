@@ -108,7 +108,7 @@ func TestPresentSentences(t *testing.T) {
 		}
 		feed(a, []Observation{{Entity: "job:a", Step: "run", At: at, Outcome: outcome, Value: value, Valued: true}})
 	}
-	for channel, want := range map[string]string{Outcome: "5 runs in a row", Value: "64 on 5 May 00:00"} {
+	for channel, want := range map[string]string{Outcome: "5 runs in a row", Value: "64 on Tue 5 May 00:00"} {
 		if got := a.Present("job:a", "run", channel); !strings.Contains(got, want) {
 			t.Errorf("%q lacks %q", got, want)
 		}

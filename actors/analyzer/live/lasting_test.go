@@ -20,7 +20,7 @@ func TestLastingFaults(t *testing.T) {
 	start := time.Date(2026, 10, 1, 0, 0, 0, 0, time.UTC)
 	begin := start.Add(healthy * period)
 	for _, c := range []struct{ name, good, bad, want string }{
-		{"value", `"value":1000000.25`, `"value":9000000`, "above its usual range since 4 Oct 11:20, 9000000 on"},
+		{"value", `"value":1000000.25`, `"value":9000000`, "too high since 4 Oct 11:20, 9000000 on"},
 		{"outcome", `"outcome":"ok"`, `"outcome":"failed"`, "40 runs in a row did not end well since 4 Oct 11:20; all 500 before"},
 		{"skipped", "recv check pack ship", "recv pack ship", "40 cases in a row since 4 Oct 11:20 reached pack without check; none"},
 		{"absent", "recv check pack ship", "recv check error", "40 cases in a row since 4 Oct 11:20 ended without ship; none"},
@@ -58,7 +58,7 @@ func TestLastingFaults(t *testing.T) {
 				t.Errorf("%s, muted for %v: %+v", c.bad, mute, found)
 				continue
 			}
-			if d := send(12, c.good)[0]; d.Ended != "normal" || !strings.HasPrefix(d.Why[0], c.want) {
+			if d := send(16, c.good)[0]; d.Ended != "normal" || !strings.HasPrefix(d.Why[0], c.want) {
 				t.Errorf("%s, muted for %v, after the recovery: %+v", c.bad, mute, d)
 			}
 		}

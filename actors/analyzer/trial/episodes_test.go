@@ -109,7 +109,7 @@ func TestMissingPeak(t *testing.T) {
 	}
 	// The very first peak cannot be told from a fault.
 	found := slices.DeleteFunc(s.raised(), func(d entropy.Deviation) bool { return d.At.Before(monday.Add(day)) })
-	if len(found) != 1 || found[0].At.Before(monday.AddDate(0, 0, 10)) || !strings.Contains(found[0].Why[0], "at this time of day") {
+	if len(found) != 1 || found[0].At.Before(monday.AddDate(0, 0, 10)) || !strings.Contains(found[0].Why[0], "is usual then") {
 		t.Errorf("%v", told(found))
 	}
 }

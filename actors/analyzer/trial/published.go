@@ -3,36 +3,35 @@ package trial
 import (
 	"time"
 
+	"github.com/entropy-fabric/entropy/actors/analyzer/forecast"
 	"github.com/entropy-fabric/entropy/actors/analyzer/score"
 	"github.com/entropy-fabric/entropy/actors/analyzer/sequence"
-	"github.com/entropy-fabric/entropy/actors/analyzer/series"
 )
 
 // Detection is a row of a series at which an alarm was given.
 type Detection struct {
-	Series string    `json:"series"`
-	At     time.Time `json:"at"`
-	Value  float64   `json:"value"`
-	Bits   float64   `json:"bits"`
-	View   string    `json:"view"`
+	Series   string    `json:"series"`
+	At       time.Time `json:"at"`
+	Value    float64   `json:"value"`
+	Expected float64   `json:"expected"`
 }
 
-// NAB runs the production numeric detector on each series and returns the alarms after the probation period. It sets
-// Scores to 1 for an alarm and 0 otherwise, so that the detector's own threshold applies, not one tuned on the set.
+// NAB runs the numeric detector on each series, and returns its alarms and hints after the probation period. It sets
+// Scores to 1 for those and 0 otherwise, so that the detector's own threshold applies, not one tuned on the set.
 func NAB(set []score.Series) []Detection {
 	var all []Detection
 	for i := range set {
 		s := &set[i]
-		d := series.New(series.Config{})
+		d := &forecast.Detector{Hold: 21 * day}
 		s.Scores = make([]float64, len(s.Values))
 		for row, x := range s.Values {
-			r := d.Observe(s.Times[row], x)
-			if !r.Alarm {
+			event, miss := d.Observe(s.Times[row], x)
+			if event != forecast.Alarm && event != forecast.Hint {
 				continue
 			}
 			s.Scores[row] = 1
 			if row >= score.Probation(len(s.Values)) {
-				all = append(all, Detection{s.Name, s.Times[row], x, r.Bits, r.View})
+				all = append(all, Detection{s.Name, s.Times[row], x, miss.Expected})
 			}
 		}
 	}

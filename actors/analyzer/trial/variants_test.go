@@ -55,7 +55,7 @@ func TestQueueAtOtherPaces(t *testing.T) {
 			value := 100 + 5*s.rand.Normal() + map[int]float64{blip: 80, blip + 3: 800}[i]
 			s.events = append(s.events, Event("queue:mail", "depth", "", monday.Add(time.Duration(i)*every), map[string]any{"value": value}))
 		}
-		if found := s.alarms()[Quiet]; len(found) == 0 || len(found) > 2 || !strings.Contains(found[0].Why[0], "lay between") || !found[0].At.Equal(s.events[blip+3].TS) {
+		if found := s.alarms()[Quiet]; len(found) == 0 || len(found) > 2 || !strings.Contains(found[0].Why[0], "is usual then") || !found[0].At.Equal(s.events[blip+3].TS) {
 			t.Errorf("every %v: %v", every, told(found))
 		}
 	}

@@ -42,7 +42,7 @@ const scoreNABLong = `Run the detector for numeric series on a copy of the Numen
 DIR/data/CATEGORY/FILE.csv and DIR/labels/combined_windows.json.
 
 The command prints the NAB score (Lavin & Ahmad, arXiv 1510.03336) for its three profiles,
-from 0 for no detections to 100 for a perfect result. It uses the detector's own threshold
+from 0 for no detections to 100 for a perfect result. It uses the limits of --sensitive
 for all series, whereas published scores use the best threshold for the data set. The
 benchmark has known flaws (Wu & Keogh, arXiv 2009.13807).`
 
@@ -63,9 +63,9 @@ func scoreNABCommand(a *cli.App) *cobra.Command {
 
 func drawNAB(a *cli.App, s *nabScore) error {
 	t := new(cli.Table)
-	t.Row("SERIES", "AT", "VALUE", "BITS", "SEEN AS")
+	t.Row("SERIES", "AT", "VALUE", "EXPECTED")
 	for _, d := range s.Detections {
-		t.Row(d.Series, d.At.Format("2006-01-02 15:04:05"), strconv.FormatFloat(d.Value, 'g', 6, 64), cli.Decimal(d.Bits, 1), d.View)
+		t.Row(d.Series, d.At.Format("2006-01-02 15:04:05"), strconv.FormatFloat(d.Value, 'g', 6, 64), strconv.FormatFloat(d.Expected, 'g', 6, 64))
 	}
 	if err := t.Write(a.Stdout); err != nil {
 		return err

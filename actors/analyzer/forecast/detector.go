@@ -1,0 +1,193 @@
+// Package forecast finds unusual numbers in a series. A number is unusual if it misses a forecast by several times that
+// forecast's usual error. There are two forecasts: a jump is far from the mean of the last values, and a shift is a run
+// of values far from what is usual at their hour of the week.
+//
+// The constants were chosen on the data sets of docs/analysis/accuracy.md.
+package forecast
+
+import (
+	"math"
+	"time"
+)
+
+const (
+	// mostSpan is the number of values in a short mean, and the number that a series needs before its first test. The
+	// shift's span is a day's values if those are fewer.
+	mostSpan = 16
+	// The limits are so many usual errors, times (values a day)^perRate, because more values have larger extremes.
+	jumpLimit, shiftLimit, perRate = 5, 3.1, 0.08
+	// quietValues is the number of values within the limits, but at most a day's, after which a fault is a new one.
+	quietValues = 360
+	// hintSize is the share of the limit from which a value gives a hint, and endSize the one below which a fault can end.
+	hintSize, endSize = 0.55, 0.5
+
+	daySeconds = 24 * 60 * 60
+)
+
+// Event is what a value means for its series.
+type Event int
+
+// The events of a series. An episode begins with an Alarm, which may repeat, and ends with Normal or Adopted.
+const (
+	None    Event = iota
+	Hint          // the value is near the limit
+	Alarm         // a fault has begun, or has got much worse
+	Normal        // the values are as expected again
+	Adopted       // the forecasts have learned the fault
+)
+
+// Miss describes a value that was far from its forecast.
+type Miss struct {
+	At, Since       time.Time // Since is when the values began to be so far off
+	Value, Expected float64
+	Size            float64 // the error divided by its limit
+	Jump            bool    // Expected is the mean of the last values, and not the usual value for this time
+}
+
+// Above reports whether the value was too high.
+func (m *Miss) Above() bool { return m.Value > m.Expected }
+
+func (m *Miss) away() float64 { return math.Abs(m.Value - m.Expected) }
+
+// Detector follows one series in fixed memory.
+type Detector struct {
+	// Hold is the longest that the forecasts are frozen during a fault. In a young series, it is a third of the age.
+	Hold time.Duration
+	// Muted postpones further alarms of the open episode.
+	Muted bool
+
+	n           int
+	first, last time.Time
+	gap         float64 // moving mean of the seconds between values
+	recent      float64 // moving mean of the values
+	interrupted bool    // recent is outdated
+	usual       profile
+	jump, shift scale
+	newest      [mostSpan]sample // a ring
+
+	fault          fault
+	alarm          Miss // the last that was reported
+	faulty, hinted int  // the count of values up to the last miss, and up to the last that was near the limit
+}
+
+// sample is a value's forecast by the profile, and the error of that.
+type sample struct {
+	at            time.Time
+	usual, excess float64
+}
+
+// N returns the number of values so far.
+func (d *Detector) N() int { return d.n }
+
+// PerDay returns the recent number of values a day, which is at least 1.
+func (d *Detector) PerDay() float64 {
+	if d.n < 2 {
+		return 1
+	}
+	return max(1, daySeconds/max(1, d.gap))
+}
+
+func (d *Detector) span() int { return min(mostSpan, int(math.Round(d.PerDay()))) }
+
+// Latest returns the newest miss of the open episode.
+func (d *Detector) Latest() Miss { return d.fault.latest }
+
+// Restart forgets the last alarm and the newest values, so that a fault is reported again only if later values show it.
+func (d *Detector) Restart() {
+	d.fault.reported, d.alarm, d.newest, d.interrupted = false, Miss{}, [mostSpan]sample{}, true
+}
+
+// Observe tests and learns a finite value. Times must not decrease, and their zone decides the hour of the day.
+func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
+	_, offset := at.Zone()
+	hour := (at.Unix() + int64(offset)) / 3600
+	d.advance(at, x, hour)
+	f, perDay, usual := &d.fault, d.PerDay(), d.usual.at(hour)
+	d.newest[d.n%mostSpan] = sample{at, usual, x - usual}
+	mean, step := d.mean(), x-d.recent
+
+	// A jump counts only in a fault's first values. A later one is the fault's end, or part of it.
+	early := !f.open || d.n-f.start < d.span()
+	strict, least := math.Pow(min(perDay, float64(d.n+1)), perRate), math.Abs(d.usual.level)/1000
+	jump := d.jump.judge(hour, step, jumpLimit*strict, least, true)
+	shift := d.shift.judge(hour, mean.excess, shiftLimit*strict, least, !f.open)
+	if d.n < mostSpan {
+		jump, shift = verdict{lesson: step}, verdict{lesson: mean.excess}
+	} else if !early {
+		jump.size = 0
+	}
+
+	miss = Miss{At: at, Since: at, Value: x, Expected: d.recent, Size: jump.size, Jump: true}
+	if shift.size > min(1, jump.size) && (x-usual)*mean.excess > 0 {
+		miss = Miss{At: at, Since: d.began(), Value: x, Expected: usual, Size: max(shift.size, jump.size)}
+	}
+	switch {
+	case miss.Size > 1:
+		event = d.missed(&miss)
+	case miss.Size > hintSize && !f.open && d.calmSince(d.hinted):
+		event = Hint
+	}
+	if miss.Size > hintSize {
+		d.hinted = d.n + 1
+	}
+	learning := !f.open || f.adopting()
+	if early || learning {
+		d.recent += jump.lesson / float64(min(d.n+1, mostSpan))
+	}
+	if learning || f.start == d.n { // a fault is one jump, however many values it has
+		d.jump.learn(jump, perDay, 1)
+	}
+	if learning {
+		d.shift.learn(shift, perDay, youngShare)
+		d.usual.learn(hour, x-usual, perDay)
+	}
+	if f.open {
+		d.fault.note(d.back(0), mean, shift.size, d.n)
+		if event == None {
+			event = d.follow(mean, shift.size)
+		}
+	}
+	d.n++
+	return event, miss
+}
+
+// advance notes the time of a value.
+func (d *Detector) advance(at time.Time, x float64, hour int64) {
+	if d.n == 0 {
+		d.first, d.usual.level, d.interrupted = at, x, true
+	} else {
+		d.gap += (at.Sub(d.last).Seconds() - d.gap) / min(float64(d.n), memory(d.PerDay()))
+	}
+	if d.last = at; d.interrupted {
+		d.recent, d.interrupted = x, false
+	}
+	d.jump.advance(hour)
+	d.shift.advance(hour)
+}
+
+// back returns the sample that came k values before the newest.
+func (d *Detector) back(k int) sample { return d.newest[(d.n-k+mostSpan)%mostSpan] }
+
+// mean averages a span of the newest samples.
+func (d *Detector) mean() (m sample) {
+	span := d.span()
+	for k := range span {
+		s := d.back(k)
+		m.usual, m.excess = m.usual+s.usual, m.excess+s.excess
+	}
+	return sample{usual: m.usual / float64(span), excess: m.excess / float64(span)}
+}
+
+// began returns the time since which the values have been at least half as far off as the newest.
+func (d *Detector) began() time.Time {
+	k := 1
+	for k < mostSpan && d.back(k).excess/d.back(0).excess >= 0.5 {
+		k++
+	}
+	return d.back(k - 1).at
+}
+
+// calmSince reports whether enough values have followed the first count of them for a miss to be a new fault.
+func (d *Detector) calmSince(count int) bool {
+	return count == 0 || float64(d.n-count) >= min(quietValues, d.PerDay())
+}

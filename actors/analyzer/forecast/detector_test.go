@@ -1,0 +1,145 @@
+package forecast
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"testing"
+	"time"
+	_ "time/tzdata"
+)
+
+const day = 24 * time.Hour
+
+var monday = time.Date(2025, 1, 6, 0, 0, 0, 0, time.UTC)
+
+// said is an alarm or an end, and the number of its value.
+type said struct {
+	event Event
+	row   int
+}
+
+// replay observes n values with 5% of noise, and returns the events from a given row on, without hints.
+func replay(seed uint64, start time.Time, every time.Duration, from, n int, level func(row int, at time.Time) float64) (all []said) {
+	d, r := &Detector{Hold: 21 * day}, rand.New(rand.NewPCG(seed, 1))
+	for row := range n {
+		at := start.Add(time.Duration(row) * every)
+		if event, _ := d.Observe(at, level(row, at)*(1+0.05*r.NormFloat64())); event > Hint && row >= from {
+			all = append(all, said{event, row})
+		}
+	}
+	return all
+}
+
+func feed(_ int, at time.Time) float64 {
+	if at.Weekday() == time.Saturday || at.Weekday() == time.Sunday {
+		return 3000
+	}
+	return 10_000
+}
+
+func shop(_ int, at time.Time) float64 {
+	if at.Hour() < 8 || at.Hour() >= 20 {
+		return 50
+	}
+	return 1000
+}
+
+// during multiplies some rows of a series by a factor.
+func during(level func(int, time.Time) float64, from, to int, factor float64) func(int, time.Time) float64 {
+	return func(row int, at time.Time) float64 {
+		if row >= from && row < to {
+			return factor * level(row, at)
+		}
+		return level(row, at)
+	}
+}
+
+// proves E-4: a loss within the daily range is one episode, which a quiet night or weekend does not end.
+func TestLossesWithinTheRange(t *testing.T) {
+	for name, c := range map[string]struct {
+		level            func(int, time.Time) float64
+		every            time.Duration
+		from, to         int
+		factor           float64
+		alarmBy, endedBy int
+	}{
+		"an empty feed":            {feed, day, 91, 105, 0, 91, 105},
+		"half a feed":              {feed, day, 140, 154, 0.5, 140, 154},
+		"a shop for eight hours":   {shop, time.Hour, 753, 761, 0, 756, 778},
+		"a shop for four days":     {shop, time.Hour, 753, 849, 0, 756, 866},
+		"a shop, minute by minute": {shop, time.Minute, 30*1440 + 600, 32*1440 + 600, 0, 30*1440 + 603, 32*1440 + 620},
+	} {
+		for seed := range uint64(10) {
+			got := replay(seed, monday, c.every, c.from, c.endedBy+1, during(c.level, c.from, c.to, c.factor))
+			if len(got) != 2 || got[0].event != Alarm || got[0].row > c.alarmBy || got[1].event != Normal || got[1].row < c.to {
+				t.Errorf("%s, seed %d: %v", name, seed, got)
+			}
+		}
+	}
+}
+
+// proves E-3: a lasting change of a series with a rhythm is one episode, and ends as adopted.
+func TestLastingChangeOfARhythm(t *testing.T) {
+	for _, factor := range []float64{0, 0.5, 3} {
+		for every, level := range map[time.Duration]func(int, time.Time) float64{day: feed, time.Hour: shop} {
+			from := int(140 * day / every)
+			got := replay(1, monday, every, from, 2*from, during(level, from, 2*from, factor))
+			if n := len(got); n < 2 || n > 3 || got[n-2].event != Alarm || got[n-1].event != Adopted {
+				t.Errorf("times %v, every %v: %v", factor, every, got)
+			}
+		}
+	}
+}
+
+// proves E-4: a fault that begins soon after another has ended is reported once it lasts.
+func TestRelapseIsReported(t *testing.T) {
+	flat := func(int, time.Time) float64 { return 100 }
+	got := replay(1, monday, time.Minute, 5000, 5300, during(during(flat, 5000, 5001, 3), 5100, 5300, 2))
+	if fmt.Sprint(got) != fmt.Sprint([]said{{Alarm, 5000}, {Normal, 5016}, {Alarm, 5133}}) {
+		t.Error(got)
+	}
+}
+
+// proves E-4: a rhythm that follows the local time raises no alarm when the clocks change.
+func TestClocksChange(t *testing.T) {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := replay(1, monday.In(berlin), time.Hour, 30*24, 330*24, shop); len(got) > 0 {
+		t.Error(got)
+	}
+}
+
+// proves E-4: a count that is mostly zero has few alarms about its usual bursts, and one about a far larger burst.
+func TestSpikyCounts(t *testing.T) {
+	const series, days = 20, 49
+	alarms := 0
+	for seed := range uint64(series) {
+		d, r := &Detector{Hold: 21 * day}, rand.New(rand.NewPCG(seed, 2))
+		for row := range days * 288 {
+			x := 0.0
+			if r.Float64() < 0.05 {
+				x = math.Ceil(3 * math.Exp(0.8*r.NormFloat64()))
+			}
+			if event, _ := d.Observe(monday.Add(time.Duration(row)*5*time.Minute), x); event == Alarm && row >= 7*288 {
+				alarms++
+			}
+		}
+		if event, _ := d.Observe(monday.Add(days*day), 1000); event != Alarm {
+			t.Errorf("seed %d: no alarm", seed)
+		}
+	}
+	if most := 100 * series * (days - 7) / 1000; alarms > most {
+		t.Errorf("%d alarms, want at most %d", alarms, most)
+	}
+}
+
+func BenchmarkObserve(b *testing.B) {
+	d, r, at := &Detector{Hold: 21 * day}, rand.New(rand.NewPCG(1, 3)), monday
+	for b.Loop() {
+		at = at.Add(time.Minute)
+		d.Observe(at, 100+r.NormFloat64())
+	}
+}

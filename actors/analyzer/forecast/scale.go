@@ -1,0 +1,105 @@
+package forecast
+
+import (
+	"math"
+	"slices"
+)
+
+const (
+	// teach is the most, in limits, that one error teaches, so that a huge incident does not hide the next.
+	teach = 2
+	// youngShare shortens the memory of the profile's errors in a young series, because its first ones are much larger.
+	youngShare = 0.7
+	// regularMargin is how far an error may exceed the regular errors of its hour.
+	regularMargin = 1.5
+	// A series is spiky if the mean square of its errors is spikyRatio times as large above as below. A rise must then
+	// also be spikyMargin times the level that its spikes reach on a third of the days.
+	spikyRatio, spikyMargin = 3, 2
+
+	peakHours = 2*weekHours + 2
+	peakDays  = 13 // the whole days among them
+)
+
+// memory returns the number of values that an average covers: three weeks, but at least 100.
+func memory(perDay float64) float64 { return max(100, 21*perDay) }
+
+// scale knows how large the errors of one forecast usually are.
+type scale struct {
+	n            float64
+	above, below float64            // the mean squares of the errors' positive and negative parts
+	peaks        [peakHours]float64 // a ring with the largest error of each hour
+	first, hour  int64
+	regular      float64 // the error that this hour had on both of the last two days, or in both of the last two weeks
+	spike        float64 // the error that a third of the recent days had
+}
+
+// verdict is an error divided by its limit, and the part of the error that may be learned.
+type verdict struct {
+	size, lesson float64
+	regular      bool // it is beyond the limit, but usual for its hour
+}
+
+// peak returns the largest error from the first to the last of some hours ago.
+func (s *scale) peak(from, to int64) (most float64) {
+	for ago := from; ago <= to; ago++ {
+		most = max(most, s.peaks[index(s.hour-ago, peakHours)])
+	}
+	return most
+}
+
+// advance starts a new hour, unless it has begun or the clocks have gone back.
+func (s *scale) advance(hour int64) {
+	if s.n == 0 {
+		s.first, s.hour = hour, hour
+	}
+	if hour <= s.hour {
+		return
+	}
+	for h := max(s.hour+1, hour-peakHours+1); h <= hour; h++ {
+		s.peaks[index(h, peakHours)] = 0
+	}
+	s.hour = hour
+	around := func(ago int64) float64 { return s.peak(ago-1, ago+1) }
+	s.regular = max(min(around(24), around(48)), min(around(weekHours), around(2*weekHours)))
+	if days := min(peakDays, (hour-s.first)/24); days >= 2 {
+		var peaks [peakDays]float64
+		for day := range days {
+			end := index(hour, 24) + 24*day
+			peaks[day] = s.peak(end+1, end+24)
+		}
+		slices.Sort(peaks[:days])
+		s.spike = peaks[(days-1)*2/3]
+	}
+}
+
+// judge compares an error with so many usual errors, each of which counts as at least least. The usual error is taken on
+// the side where errors are larger. If excuse is set, regular errors are within the limit.
+func (s *scale) judge(hour int64, excess, times, least float64, excuse bool) verdict {
+	away, usual := math.Abs(excess), math.Sqrt(2*max(s.above, s.below))
+	peak := &s.peaks[index(hour, peakHours)]
+	*peak = max(*peak, away)
+	limit := times * max(usual, least, 1e-30)
+	if excess > 0 && s.above >= spikyRatio*s.below {
+		limit = max(limit, spikyMargin*s.spike)
+	}
+	regular := false
+	if most := regularMargin * s.regular; excuse && most > limit {
+		regular, limit = away > limit && away <= most, most
+	}
+	if max(usual, least) > 0 && away > teach*limit { // a series of zeros has no scale yet
+		excess = math.Copysign(teach*limit, excess)
+	}
+	return verdict{min(away/limit, 1e9), excess, regular}
+}
+
+// learn adds an error to an average over the given share of all errors, but no more than memory allows. It skips a
+// regular one, so that a nightly peak hides nothing at other times.
+func (s *scale) learn(v verdict, perDay, share float64) {
+	if v.regular {
+		return
+	}
+	s.n++
+	n, up, down := min(max(1, share*s.n), memory(perDay)), max(v.lesson, 0), min(v.lesson, 0)
+	s.above += (up*up - s.above) / n
+	s.below += (down*down - s.below) / n
+}
