@@ -246,6 +246,9 @@ func (a *Analyzer) duration(o *Observation, own, all *series) float64 {
 	bucket := sketch.Bucket(o.Latency)
 	own.trace.Add(o.At, float64(max(0, o.Latency))/float64(time.Millisecond))
 	bits := stat.Surprisal(own.base.Probability(bucket, all.base.Probability(bucket, 1.0/sketch.Size)))
+	if own.runs != nil && own.runs.tooShort { // a window of these runs would only repeat their alarm
+		return bits
+	}
 	a.observe(own, o.At, bucket, o.Case)
 	own.now.tainted = own.now.tainted || own.slow() && own.now.n > 0
 	if own.within != all.windows+1 {

@@ -25,6 +25,9 @@ func (a *Analyzer) followMute(s *series, at time.Time) {
 		a.windowEnded(s, at, EndedGivenUp)
 	}
 	a.finishStreaks(s, from, at, EndedGivenUp)
+	if s.runs != nil {
+		s.runs.short.length = 0
+	}
 	if w, ok := a.values.Peek(s.seriesID); ok {
 		a.restartLevels(w, from, at)
 	}

@@ -36,16 +36,15 @@ type outcomes struct {
 	tested   bool
 	opened   time.Time
 	openFrom time.Time
-	clean    int
 	openRate float64 // the failure rate of the window that raised the alarm
-	inARow   int     // successes in a row since then
+	recovery recovery
 	recent   recentFailures
 
 	seen     mix    // every outcome, without decay
 	explicit bool   // set for a kind in which only the outcomes in wellEnded mean success
 	goodWord string // the outcome that the counts in the failures field treat as success
 	failures streak
-	tainted  bool // the current window overlaps an alarm about consecutive failures, so it is neither tested nor learned
+	tainted  bool // the current window overlaps an alarm, so it is neither tested nor learned
 }
 
 // mix counts outcomes by word.
@@ -164,6 +163,14 @@ func (a *Analyzer) outcome(o *Observation, own, all *series) {
 		a.failure(o, own, kind)
 	}
 	x.tainted = x.tainted || x.failures.isOpen()
+	switch {
+	case x.opened.IsZero():
+	case failed:
+		x.recovery.addFault(o.At)
+	case x.recovery.addGood(o.At):
+		a.outcomesEnded(own, o.At, EndedNormal)
+		x.tainted = true
+	}
 	if int(x.now.total()) >= a.config.Window && x.to.Sub(x.from) >= a.config.MinSpan {
 		a.closeOutcomes(own, kind, o.At)
 	}
@@ -216,8 +223,7 @@ func (x *outcomes) relearn() {
 	*x = outcomes{seen: x.seen, explicit: x.explicit, goodWord: x.goodWord, failures: streak{tally: tally{all: x.failures.all}}}
 }
 
-// closeOutcomes tests a window of outcomes against what is normal, and opens,
-// continues or ends a deviation, as close does for durations.
+// closeOutcomes tests a window of outcomes against the baseline, and raises an alarm or learns the window.
 func (a *Analyzer) closeOutcomes(s *series, kind *outcomes, at time.Time) {
 	x := s.outcomes
 	w, from, to, cases := x.now, x.from, x.to, x.cases
@@ -225,7 +231,7 @@ func (a *Analyzer) closeOutcomes(s *series, kind *outcomes, at time.Time) {
 	if !x.opened.IsZero() && at.Sub(x.opened) >= a.config.Adopt && w.bad(x.good(kind)) < w.total() {
 		a.adoptOutcomes(s, at)
 	}
-	if x.tainted {
+	if x.tainted || !x.opened.IsZero() {
 		x.tainted, x.lastP = false, 0
 		return
 	}
@@ -248,18 +254,10 @@ func (a *Analyzer) closeOutcomes(s *series, kind *outcomes, at time.Time) {
 	x.lastP = t.p
 	a.discovery.Note(at, p)
 	a.recordTest(Outcome, p)
-	if !x.opened.IsZero() {
-		if x.clean++; t.p <= 0.01 {
-			x.clean = 0
-		}
-		if x.clean >= cleanWindows {
-			a.outcomesEnded(s, at, EndedNormal)
-		}
-		return
-	}
 	if limit := a.discovery.Limit(a.tested); p <= limit && t.worse() && t.material() {
-		x.opened, x.openFrom, x.clean, x.pending = at, from, 0, nil
-		x.failures.length, x.openRate, x.inARow = 0, t.bad/t.n, 0
+		x.opened, x.openFrom, x.pending = at, from, nil
+		x.failures.length, x.openRate = 0, t.bad/t.n
+		x.recovery = recovery{normal: t.share, during: census{int(t.n), int(t.bad)}, lastFault: at}
 		a.open++
 		a.found = append(a.found, Deviation{Entity: s.name(), Step: s.step, Channel: Outcome, Direction: "worse", At: to, From: from, To: to,
 			Bits: surprisal(p), P: p, Limit: limit, Bounded: true, N: t.n, Entropy: t.entropy, Normal: t.normal, JSD: t.divergence,
@@ -270,19 +268,6 @@ func (a *Analyzer) closeOutcomes(s *series, kind *outcomes, at time.Time) {
 		a.teachOutcomes(x, kind, to, *x.pending, x.score)
 	}
 	x.pending, x.score = &w, t.score
-}
-
-// followRate ends an alarm about the failure rate once a run of successes rules that rate out. Waiting for whole windows
-// could take days, during which a new outage would raise no alarm.
-func (a *Analyzer) followRate(s *series, failed bool, at time.Time) {
-	x := s.outcomes
-	if x.inARow++; failed {
-		x.inARow = 0
-	}
-	if x.inARow >= fewEvents && math.Pow(1-x.openRate, float64(x.inARow)) < 1e-6 {
-		a.outcomesEnded(s, at, EndedNormal)
-		x.tainted = true
-	}
 }
 
 func (a *Analyzer) teachOutcomes(x, kind *outcomes, at time.Time, w mix, score float64) {

@@ -10,7 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
 )
 
-// Run is the channel (category of deviation) for one very slow run, or a few in a row. They are reported at once,
+// Run is the channel (category of deviation) for one very long or short run, or a few in a row. They are reported at once,
 // without waiting for a window of observations to fill.
 const Run = "run"
 
@@ -28,9 +28,11 @@ type runs struct {
 	past   history       // tells regular long runs from incidents
 	worst  time.Duration // longest of the runs that raised the last alarm
 	log    runLog        // nil if the series is busy
-	slowed bool          // the open episode is a slowdown or a relapse, which has set limit
+	short  shortRuns
 
-	relapse    *runRelapse    // nil unless the open episode is one
+	recovery   recovery
+	tooShort   bool           // the open episode is about short runs
+	peaks      int            // runs in a row that the open episode has skipped as a regular peak
 	sinceAlarm *baseline.Gaps // the runs since an open alarm about durations, which may be adopted; otherwise nil
 }
 
@@ -56,6 +58,10 @@ const (
 	fewRuns = 8
 	// monthlyChance is the significance level for a monthly job's run: a third of its false alarm budget.
 	monthlyChance = 0.01
+	// isolatedRuns is the number of usual runs between two alarms that makes them separate incidents.
+	isolatedRuns = 10
+	// longestPeak is the number of runs in a row that can be a regular peak during an episode, such as those of a weekend.
+	longestPeak = 2
 )
 
 // add appends a run with p-value p to the streak, and returns the streak's p-value by Fisher's method. Runs less than
@@ -97,7 +103,7 @@ func (r *runs) noteSinceAlarm(o *Observation, open bool) {
 	r.sinceAlarm.Learn(o.At, o.Latency)
 }
 
-// slow reports whether the series has an open episode of long runs.
+// slow reports whether the series has an open episode of long runs, or of short ones.
 func (s *series) slow() bool { return s.runs != nil && s.runs.isOpen() }
 
 // isCoveredByWindowAlarm reports whether the only open alarm about durations is a window's, and already describes such a run.
@@ -124,7 +130,7 @@ func (a *Analyzer) run(o *Observation, s *series, stated bool) bool {
 // testRun compares the duration of a run with those of earlier runs.
 func (a *Analyzer) testRun(o *Observation, s *series, stated, repeated bool) {
 	r := s.runs
-	if a.outlasted(&r.episode, o.At) && !r.hasUnreportedRow() {
+	if a.outlasted(&r.episode, o.At) && !r.isChanging() {
 		a.adoptDurations(s, o.At)
 	}
 	r.noteSinceAlarm(o, s.deviating() || r.isOpen())
@@ -132,21 +138,32 @@ func (a *Analyzer) testRun(o *Observation, s *series, stated, repeated bool) {
 		r.streak = slowRuns{}
 		return // neither report nor learn this run
 	}
-	if r.left--; r.left < 0 && !r.slowed {
+	if r.left--; r.left < 0 && !r.isOpen() {
 		n := r.took.Continued()
 		r.left, r.limit = int(n/50), 0
 		if n >= fewRuns {
 			r.limit = r.took.Quantile(longQuantile)
 		}
+		if r.short.length == 0 {
+			r.short.median = r.took.Quantile(0.5)
+		}
 	}
 	// When jobs start together, the short ones finish first, so a new series has seen only short runs. A run therefore
 	// cannot count as long until the series is three times as old as the run's duration.
 	unknowable := o.Source == ownSource && o.At.Sub(r.began) < 3*o.Latency
-	step := s.resolution()
+	step, mayBeShort := s.resolution(), stated && s.mayBeShort(o)
+	if mayBeShort && !r.isOpen() {
+		if a.testShortRun(o, s); r.isOpen() {
+			r.took.Learn(o.At, o.Latency) // a job that is short now and then raises one alarm about a single run, and no more
+			return
+		}
+	}
 	switch long := r.limit > 0 && o.Latency.Round(step)-step > r.limit.Round(step) && !unknowable; {
 	case repeated && r.isOpen():
-	case r.relapse != nil:
-		a.followRelapse(o, s, long)
+	case r.tooShort:
+		if mayBeShort {
+			a.followShortRuns(o, s)
+		}
 	case r.isOpen():
 		a.followRuns(o, s, long)
 	case stated && !repeated && a.testSlowdown(o, s):
@@ -165,8 +182,9 @@ func (a *Analyzer) testRun(o *Observation, s *series, stated, repeated bool) {
 	}
 }
 
-// longRun tests a run above the 95th percentile. If its duration was inferred from the time since the previous step (stated
-// is false), it can raise an alarm only as part of a streak. The check for late steps has already tested that single delay.
+// longRun tests a run above the 95th percentile. Only a run of an infrequent series can raise an alarm alone, because a single
+// slow request is common and harmless. Nor can one whose duration is the time since the previous step (stated is false): the
+// check for late steps has already tested that delay.
 func (a *Analyzer) longRun(o *Observation, s *series, stated bool) {
 	r := s.runs
 	e, perDay := r.took.Expectation(), r.long.perDay(o.At)
@@ -176,7 +194,8 @@ func (a *Analyzer) longRun(o *Observation, s *series, stated bool) {
 	if perDay <= monthly && o.Latency >= 2*e.P50 {
 		limit = monthlyChance
 	}
-	if stated {
+	infrequent := stated && r.took.PerDay(o.At) <= rareRuns
+	if infrequent {
 		p = alone
 	}
 	if o.Latency <= e.P50+e.P50/4 || len(r.streak.took) >= maxStreak {
@@ -184,7 +203,7 @@ func (a *Analyzer) longRun(o *Observation, s *series, stated bool) {
 		r.learn(o)
 	} else {
 		r.long.fail(o.At)
-		rare, gap := stated && r.took.PerDay(o.At) <= rareRuns && o.At.Sub(time.Unix(r.long.first, 0)) >= 24*time.Hour, apart
+		rare, gap := infrequent && o.At.Sub(time.Unix(r.long.first, 0)) >= 24*time.Hour, apart
 		if rare {
 			gap = time.Hour
 		}
@@ -209,8 +228,11 @@ func (a *Analyzer) longRun(o *Observation, s *series, stated bool) {
 	}
 	r.past.setAside(o.At, float64(o.Latency))
 	a.raiseRun(o, s, Deviation{From: from, P: p, Limit: limit}, what+s.usualWords())
-	r.faulty, r.streak = n, slowRuns{}
-	r.noteRelapse(s.resolution())
+	r.faulty, r.streak, r.limit = n, slowRuns{}, max(r.limit, leastLimit(e.P50, s.resolution()))
+	r.recovery = r.long.newRecovery(o.At)
+	if e.P50 >= oneDay { // quick orders overtake slow ones, so this streak will not stay unbroken
+		r.recovery.during.events++
+	}
 }
 
 // conclusive reports whether a streak of slow runs is beyond doubt. That takes three runs, one of which is twice as far
@@ -239,36 +261,55 @@ func (a *Analyzer) raiseRun(o *Observation, s *series, d Deviation, what string)
 	return true
 }
 
-// followRuns continues, escalates or ends an episode of long runs. They never join the baseline.
+// followRuns continues, escalates or ends an episode of long runs. They never join the baseline. The episode of a job that
+// is slow every few nights can last for months, so the series keeps learning its regular peaks.
 func (a *Analyzer) followRuns(o *Observation, s *series, long bool) {
-	r := s.runs
-	if long {
-		r.faulty, r.clean = r.faulty+1, 0
-		r.past.setAside(o.At, float64(o.Latency))
-		if e := r.took.Expectation(); o.Latency/escalation >= r.worst {
-			d := Deviation{P: e.Surprise(o.Latency), Limit: a.chanceAt(r.took.PerDay(o.At))}
-			if d.P <= d.Limit {
-				a.raiseRun(o, s, d, fmt.Sprintf("runs have been long since %s, and the last took %s", a.stamp(r.from), detect.Words(o.Latency))+s.usualWords())
-			}
+	r, took := s.runs, float64(o.Latency)
+	switch {
+	case !long:
+		if r.clean, r.peaks = r.clean+1, 0; !r.recovery.addGood(o.At) && !r.isIsolated(o.At) {
+			r.past.learn(o.At, took)
+			return
 		}
-		return
+		a.runEnded(s, o.At, EndedNormal)
+		r.learn(o)
+	case r.clean >= seasons && r.peaks < longestPeak && r.past.isRegularPeak(o.At, took): // recent long runs would look like a daily peak
+		r.past.learnPeak(o.At, took)
+		r.peaks++
+	default:
+		r.faulty, r.clean = r.faulty+1, 0
+		r.recovery.addFault(o.At)
+		r.past.setAside(o.At, took)
+		a.escalateRuns(o, s)
 	}
-	if r.clean++; r.clean < r.runsToRecover(o.At) {
-		return
-	}
-	a.runEnded(s, o.At, EndedNormal)
-	r.learn(o)
 }
 
-// runsToRecover returns the number of usual runs in a row that end the open episode.
-func (r *runs) runsToRecover(at time.Time) int {
-	switch {
-	case r.isIntermittent():
-		return slowdownRecovery
-	case r.took.PerDay(at) <= rareRuns:
-		return min(cleanWindows, r.faulty)
+// escalateRuns raises another alarm if the runs have become far longer, or if the long ones are no longer occasional.
+func (a *Analyzer) escalateRuns(o *Observation, s *series) {
+	r, limit := s.runs, a.chanceAt(s.runs.took.PerDay(o.At))
+	if p := r.took.Expectation().Surprise(o.Latency); o.Latency/escalation >= r.worst && p <= limit {
+		what := fmt.Sprintf("runs have been long since %s, and the last took %s", a.stamp(r.from), detect.Words(o.Latency))
+		a.raiseRun(o, s, Deviation{P: p, Limit: limit}, what+s.usualWords())
+	} else if p = r.recovery.rowChance(); p <= limit {
+		what := fmt.Sprintf("some runs have been long since %s, and now %d in a row; the last took %s", a.stamp(r.from), r.recovery.row, detect.Words(o.Latency))
+		if a.raiseRun(o, s, Deviation{P: p, Limit: limit}, what+s.usualWords()) {
+			r.faulty, r.sinceAlarm, r.recovery.rowRate = r.recovery.row, nil, 0 // only the runs from here on count toward an adoption
+		}
 	}
-	return cleanWindows
+}
+
+// isChanging reports whether it is too early to adopt the open episode: its short runs may be over, or its occasional long
+// runs may have become a lasting slowdown.
+func (r *runs) isChanging() bool {
+	if r.tooShort {
+		return r.recovery.latest.events > 0
+	}
+	return r.recovery.rowChance() < 1
+}
+
+// isIsolated reports whether the open episode is about one run, and did not closely follow another. The next usual run ends it.
+func (r *runs) isIsolated(at time.Time) bool {
+	return r.faulty <= 1 && r.from.Sub(r.ended).Hours()/24*r.took.PerDay(at) > isolatedRuns
 }
 
 func (a *Analyzer) runEnded(s *series, at time.Time, how string) {
@@ -281,5 +322,5 @@ func (a *Analyzer) runEnded(s *series, at time.Time, how string) {
 		a.windowEnded(s, at, how)
 		s.lastP = 0
 	}
-	r.long.length, r.left, r.slowed, r.relapse = 0, 0, false, nil
+	r.long.length, r.short.length, r.left, r.tooShort, r.peaks = 0, 0, 0, false, 0
 }

@@ -17,9 +17,10 @@ const (
 type needs struct {
 	episode
 
-	steps   []need
-	lacking sequence.Symbol // the skipped step of the open episode
-	name    string          // its name
+	recovery recovery
+	steps    []need
+	lacking  sequence.Symbol // the skipped step of the open episode
+	name     string          // its name
 }
 
 // need counts how many cases had, and how many skipped, one earlier step.
@@ -59,7 +60,7 @@ func (a *Analyzer) checkNeeds(k *kind, c *openCase, o *Observation, s *series, s
 		case n.length == 0 || o.At.Sub(n.since) >= time.Duration(n.length)*apart:
 			n.fail(o.At)
 			if limit, yes := a.alarming(&n.tally, 3, o.At); yes && n.bad() <= n.n()/10 && !k.normal[n.step] {
-				x.lacking, x.name = n.step, k.model.Name(n.step)
+				x.lacking, x.name, x.recovery = n.step, k.model.Name(n.step), n.newRecovery(o.At)
 				a.raise(&x.episode, Deviation{Entity: s.name(), Step: s.step, Channel: Skipped,
 					At: o.At, From: n.since, P: n.p, Limit: limit, N: n.n(), Cases: examples(c.id),
 					Why: []string{a.skipWords(s)}})
@@ -72,13 +73,14 @@ func (a *Analyzer) checkNeeds(k *kind, c *openCase, o *Observation, s *series, s
 func (a *Analyzer) followSkip(s *series, n *need, had bool, at time.Time) {
 	x := s.needs
 	if !had {
-		if x.faulty, x.clean = x.faulty+1, 0; a.outlasted(&x.episode, at) {
+		x.recovery.addFault(at)
+		if x.faulty++; a.outlasted(&x.episode, at) {
 			a.finish(&x.episode, s.name(), s.step, Skipped, at, EndedAdopted)
 			n.tally = tally{}
 		}
 		return
 	}
-	if x.recovered(n.perDay(at)) {
+	if x.recovery.addGood(at) {
 		if !x.recurs() {
 			n.length = 0
 		}

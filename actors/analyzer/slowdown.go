@@ -24,8 +24,6 @@ const (
 	earlierSpan = 35 * oneDay
 	// slowdownTrials corrects a p-value for the search over starts and thresholds. They overlap, so it is far below their number.
 	slowdownTrials = 10
-	// slowdownRecovery is the number of usual runs in a row that end an intermittent episode.
-	slowdownRecovery = 10
 )
 
 // runLog holds the latest runs of a series, oldest first. Those of an alarm or a mute are dropped when it ends.
@@ -200,12 +198,9 @@ func (a *Analyzer) testSlowdown(o *Observation, s *series) bool {
 	from := x.recent[0].time().In(o.At.Location())
 	a.raiseRun(o, s, Deviation{From: from, P: p, Limit: limit}, fmt.Sprintf("%d of the %d runs since %s took %s or more; usually %s, and %d in %d that long",
 		x.slow, len(x.recent), a.stamp(from), detect.Words(x.least), s.words(r.took.Quantile(0.5)), x.slowBefore, len(x.earlier)))
-	r.slowed, r.limit, r.faulty, r.streak = true, x.limit, x.slow, slowRuns{}
+	r.limit, r.faulty, r.streak = x.limit, x.slow, slowRuns{}
+	// Usual runs must be expected during a slowdown, so count one even if the recent runs had none.
+	r.recovery = recovery{normal: normalRate(float64(x.slowBefore), float64(len(x.earlier))), lastFault: o.At,
+		all: census{len(x.recent), x.slow}, during: census{len(x.recent) + 1, x.slow}}
 	return true
-}
-
-// isIntermittent reports whether usual runs must be expected during the open episode. That holds for a slowdown, and for lead
-// times (durations of days), whose quick orders overtake the slow ones, unless the alarm is about one isolated run.
-func (r *runs) isIntermittent() bool {
-	return r.slowed || len(r.log) > 0 && r.faulty > 1 && r.took.Quantile(0.5) >= oneDay
 }

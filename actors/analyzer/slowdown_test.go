@@ -51,7 +51,7 @@ func TestSlowDeliveriesBetweenUsualOnes(t *testing.T) {
 	if found := w.deliver(20, 9, 14, 22, 45); len(found) > 0 || w.open != 1 {
 		t.Errorf("while it stays slow: %d open, %+v", w.open, found)
 	}
-	if found := w.deliver(usualLeadTimes...); len(found) > 0 || w.open != 0 {
+	if found := w.deliver(slices.Repeat(usualLeadTimes, 2)...); len(found) > 0 || w.open != 0 {
 		t.Errorf("after its recovery: %d open, %+v", w.open, found)
 	}
 	if found := w.deliver(mixedLeadTimes...); len(found) != 1 {
@@ -63,7 +63,7 @@ func TestSlowDeliveriesBetweenUsualOnes(t *testing.T) {
 	}
 }
 
-// A slowdown lasts until ten deliveries in a row are usual, by the threshold that raised its alarm.
+// A slowdown lasts until enough deliveries are usual, by the threshold that raised its alarm.
 func TestTheEndOfASlowdown(t *testing.T) {
 	for name, c := range map[string]struct {
 		before, during []int
@@ -78,10 +78,10 @@ func TestTheEndOfASlowdown(t *testing.T) {
 		w.deliver(slices.Repeat(c.before, 8)...)
 		s, _ := w.series.Peek(seriesOf("supplier:a", "delivered"))
 		first := w.deliver(c.during[:7]...)
-		if found := w.deliver(slices.Concat(c.during[7:], usualLeadTimes[:9])...); len(first) != 1 || len(found) > 0 || !s.slow() {
+		if found := w.deliver(slices.Concat(c.during[7:], usualLeadTimes[:4])...); len(first) != 1 || len(found) > 0 || !s.slow() {
 			t.Errorf("%s: open %v, %+v", name, s.slow(), found)
 		}
-		if w.deliver(30); s.slow() {
+		if w.deliver(slices.Repeat(usualLeadTimes, 2)...); s.slow() {
 			t.Errorf("%s: still open", name)
 		}
 	}
@@ -97,8 +97,8 @@ func TestVerySlowDeliveriesThatReturn(t *testing.T) {
 	if found := w.deliver(9, 105, 11, 10, 9, 12, 115, 10, 11, 9); len(found) != 1 || w.open != 1 {
 		t.Errorf("after two more: %d open, %+v", w.open, found)
 	}
-	if w.deliver(slices.Repeat([]int{10}, 7)...); w.open != 0 {
-		t.Error("still open after ten usual deliveries")
+	if w.deliver(slices.Repeat([]int{10}, 10)...); w.open != 0 {
+		t.Error("still open after three months")
 	}
 }
 
@@ -298,7 +298,7 @@ func nightly(seed int, nights string) (*Analyzer, []Deviation) {
 func TestNoAlarmOutlastsARelapsingSlowdown(t *testing.T) {
 	for _, nights := range []string{"xx...xx..xx", "xx.....xx.....xx", "xxxxxxxxxx....xxx", "xxxxxxxxxx....x"} {
 		for seed := range 40 {
-			if a, found := nightly(seed, nights+strings.Repeat(".", 21)); len(found) == 0 || a.open > 0 {
+			if a, found := nightly(seed, nights+strings.Repeat(".", 45)); len(found) == 0 || a.open > 0 {
 				t.Errorf("%s, seed %d: %d alarms, %d still open", nights, seed, len(found), a.open)
 			}
 		}

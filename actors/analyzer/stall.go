@@ -64,7 +64,8 @@ func (a *Analyzer) wentOn(s *series, late bool, gap time.Duration, at time.Time)
 			s.next.Restore(t.unended)
 		}
 	case t.isOpen():
-		if t.faulty, t.clean = t.faulty+1, 0; a.outlasted(&t.episode, at) {
+		t.recovery.addFault(at)
+		if t.faulty++; a.outlasted(&t.episode, at) {
 			t.length, t.adopted = 0, at
 			a.finish(&t.episode, s.name(), s.step, Stalled, at, EndedAdopted)
 			s.next.Restore(t.unended)
@@ -106,6 +107,7 @@ func (a *Analyzer) jam(w *wait, one *Deviation) {
 		return
 	}
 	s.missed, s.stalls.unended, s.stalls.limit = w.due.Unix(), s.next.Unended(), w.expect.Missing
+	s.stalls.recovery = s.stalls.newRecovery(w.due)
 	a.raise(&s.stalls.episode, Deviation{Entity: s.name(), Step: s.step, Channel: Stalled,
 		At: w.due, From: w.since, P: one.P, Limit: one.Limit, N: one.N, Cases: examples(w.of.id),
 		Why: []string{fmt.Sprintf("%d cases or more have waited over %s for %s, since %s; usually it takes %s",

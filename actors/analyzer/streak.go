@@ -10,6 +10,7 @@ import (
 type tally struct {
 	good, starts, continued float32 // normal events, faults that began a streak, and faults that continued one
 	length                  int32   // length of the current streak, which is not learned yet
+	calm                    int32   // normal events between the previous fault and the current streak
 	p                       float64 // probability of a streak that long
 	first                   int64   // start of the period that the counts cover, in seconds since 1970
 	since                   time.Time
@@ -22,9 +23,12 @@ type tally struct {
 	rowSince, began int64 // Unix times of the first of the faults counted in row, and of the streak's first fault
 }
 
-// census counts events exactly, for use in explanations. A tally's other counts are unsuitable for that, because they
-// decay and leave out the events during an alarm.
+// census counts events exactly. A tally's other counts decay, and leave out the events during an alarm.
 type census struct{ events, faults int }
+
+func (c census) plus(other census) census {
+	return census{c.events + other.events, c.faults + other.faults}
+}
 
 // count adds an event to the exact counts.
 func (t *tally) count(fault bool, at time.Time) {
@@ -63,8 +67,9 @@ func (t *tally) pass(at time.Time) {
 		t.first = at.Unix()
 	}
 	if t.good++; t.length > 0 {
-		t.starts, t.continued, t.length = t.starts+1, t.continued+float32(t.length-1), 0
+		t.starts, t.continued, t.length, t.calm = t.starts+1, t.continued+float32(t.length-1), 0, 0
 	}
+	t.calm = min(t.calm+1, fewEvents)
 	if t.n() >= tallyMemory {
 		t.good, t.starts, t.continued, t.first = t.good/2, t.starts/2, t.continued/2, (t.first+at.Unix())/2
 	}
@@ -90,6 +95,19 @@ func (t *tally) fail(at time.Time) {
 // burstiness returns the share of bad events that were followed by another.
 func (t *tally) burstiness() float64 { return float64(t.continued) / (t.bad() + burstPrior) }
 
+// normalRate estimates the fault rate from n events, of which bad were faulty. It assumes that a new series normally works.
+func normalRate(bad, n float64) float64 { return (bad + 0.5) / (n + fewEvents) }
+
+// newRecovery starts the test for the end of an alarm about the current streak. A fault shortly before the streak
+// suggests that the trouble is intermittent.
+func (t *tally) newRecovery(at time.Time) recovery {
+	r := recovery{normal: normalRate(t.bad(), t.n()), all: census{int(t.length), int(t.length)}, lastFault: at}
+	if 0 < t.calm && t.calm < fewEvents && t.bad() > 0 {
+		r.during = census{events: int(t.calm) + 1, faults: 1}
+	}
+	return r
+}
+
 // usually describes the fault rate before the streak, for an alarm's explanation.
 func (t *tally) usually() string {
 	if t.before.faults == 0 {
@@ -106,14 +124,8 @@ type streak struct {
 	tally
 	episode
 
-	alarmed int32 // the streak's length when the episode opened
-	back    int64 // Unix time of the first of the normal events in a row
-}
-
-// outageOver reports whether an unbroken streak of faults has been followed by three normal events over at least a minute.
-// Only an intermittent fault needs more evidence, and waiting for it would hide a second outage in the first.
-func (t *streak) outageOver(channel string, at time.Time) bool {
-	return (channel == Outcome || channel == Stalled) && !t.broken && t.clean >= 3 && at.Unix()-t.back >= 60
+	alarmed  int32 // the streak's length when the episode opened
+	recovery recovery
 }
 
 // alarming returns the significance level, and whether the streak is significant and has the given minimum length.
@@ -126,7 +138,7 @@ func (a *Analyzer) alarming(t *tally, least int32, at time.Time) (limit float64,
 func (a *Analyzer) raiseStreak(t *streak, d Deviation) {
 	d.From, d.P, d.N = t.since, t.p, t.n()
 	a.raise(&t.episode, d)
-	t.alarmed = t.length
+	t.alarmed, t.recovery = t.length, t.newRecovery(d.At)
 }
 
 // passed counts a normal event and reports whether it ended an episode. The episode's faults are learned as normal only if it
@@ -136,10 +148,7 @@ func (a *Analyzer) passed(t *streak, s *series, channel string, at time.Time) bo
 		t.pass(at)
 		return false
 	}
-	if t.clean == 0 {
-		t.back = at.Unix()
-	}
-	if !t.recovered(t.perDay(at)) && !t.outageOver(channel, at) {
+	if !t.recovery.addGood(at) {
 		return false
 	}
 	if t.length = min(t.length, 2*t.alarmed); !t.recurs() {
@@ -154,7 +163,9 @@ func (a *Analyzer) passed(t *streak, s *series, channel string, at time.Time) bo
 func (t *streak) failed(at time.Time) bool {
 	t.count(true, at)
 	t.fail(at)
-	t.clean = 0
+	if t.isOpen() {
+		t.recovery.addFault(at)
+	}
 	return !t.isOpen()
 }
 
@@ -192,7 +203,6 @@ func (a *Analyzer) failure(o *Observation, s *series, kind *outcomes) {
 	failed := !wellEnded[o.Outcome] && o.Outcome != x.goodWord
 	if !x.opened.IsZero() {
 		t.count(failed, o.At)
-		a.followRate(s, failed, o.At)
 		return // closeOutcomes has already raised an alarm about the failure rate
 	}
 	if !failed {
@@ -200,6 +210,7 @@ func (a *Analyzer) failure(o *Observation, s *series, kind *outcomes) {
 		return
 	}
 	if !t.failed(o.At) {
+		a.escalateFailures(o, s)
 		return
 	}
 	limit, yes := a.alarming(&t.tally, 2, o.At)
@@ -212,6 +223,16 @@ func (a *Analyzer) failure(o *Observation, s *series, kind *outcomes) {
 	test := x.test(x.now, kind)
 	a.raiseStreak(t, Deviation{Entity: s.name(), Step: s.step, Channel: Outcome, Direction: "worse", At: o.At, Limit: limit, Cases: examples(o.Case), Size: 1,
 		Entropy: test.entropy, Normal: test.normal, JSD: test.divergence, Why: []string{a.failureWords(s), "now: " + o.Outcome}})
+}
+
+// escalateFailures raises another alarm if a new outage begins before the series has recovered from earlier failures.
+func (a *Analyzer) escalateFailures(o *Observation, s *series) {
+	t := &s.outcomes.failures
+	p, limit := t.recovery.rowChance(), a.chanceAt(t.perDay(o.At))
+	if p <= limit && a.raise(&t.episode, Deviation{Entity: s.name(), Step: s.step, Channel: Outcome, Direction: "worse", At: o.At, P: p, Limit: limit,
+		N: t.n(), Cases: examples(o.Case), Why: []string{a.failureWords(s), fmt.Sprintf("now: %s, %d in a row", o.Outcome, t.row)}}) {
+		t.recovery.rowRate = 0
+	}
 }
 
 // examples returns the list of example cases for an alarm about the case id.

@@ -133,7 +133,7 @@ func TestHistoryOutlastsRestarts(t *testing.T) {
 	if list := s.slow(); len(list) != 1 || !list[0].Open {
 		t.Fatalf("want one open alarm: %+v", list)
 	}
-	s.runs(6, night, time.Minute)
+	s.runs(15, night, time.Minute)
 	if list := s.slow(); len(list) != 1 || list[0].Open {
 		t.Fatalf("want one ended alarm: %+v", list)
 	}

@@ -145,15 +145,19 @@ func TestEqualIncidentAfterRestart(t *testing.T) {
 	for _, attr := range []string{"value", "duration_ms"} {
 		s, incidents := &plain{rand: stat.NewRand(17)}, []int{-130, -60, 2}
 		for hour := -400; hour < faultyRuns; hour++ {
-			x := 1000 + 50*s.rand.Normal()
+			x, n := 1000+50*s.rand.Normal(), time.Duration(1)
 			if slices.Contains(incidents, hour) {
-				x *= 8
+				if x *= 8; attr == "duration_ms" {
+					n = 3 // one slow run of a busy series is no alarm
+				}
 			}
-			s.add("api:a", "call", "", day0.Add(time.Duration(hour)*time.Hour), map[string]any{attr: x})
+			for i := range n {
+				s.add("api:a", "call", "", day0.Add(time.Duration(hour)*time.Hour+i*20*time.Minute), map[string]any{attr: x})
+			}
 		}
 		var got []int
 		for _, d := range s.alarms(t) {
-			got = append(got, int(d.At.Sub(day0)/time.Hour))
+			got = append(got, int(d.At.Truncate(time.Hour).Sub(day0)/time.Hour))
 		}
 		if !slices.Equal(got, incidents) {
 			t.Errorf("%s: alarms in hours %v, want %v", attr, got, incidents)

@@ -187,9 +187,9 @@ func TestAMonthlyJobStops(t *testing.T) {
 // proves E-4: a second outage soon after the first is a second alarm. Each has the tags that its events share, but no tenant.
 func TestTwoOutages(t *testing.T) {
 	r := newRig(t, settings())
-	for i := range 212 {
+	for i := range 234 {
 		e := step("erp", "supplier:acme", "delivery", "", day0.Add(time.Duration(i)*10*time.Minute))
-		if e.Tags["outcome"], e.Tags["tenant"], e.Tags["truck"] = "ok", "foo", fmt.Sprint(i%2); i >= 200 && i/4%2 == 0 {
+		if e.Tags["outcome"], e.Tags["tenant"], e.Tags["truck"] = "ok", "foo", fmt.Sprint(i%2); i >= 200 && (i-200)%30 < 4 {
 			e.Tags["outcome"] = "failed"
 		}
 		r.ledger.put(t, e.TS, e)

@@ -33,7 +33,7 @@ func TestFailuresDoNotTeach(t *testing.T) {
 		s.add("task:backup", "run", "", monday.AddDate(0, 0, d), map[string]any{"outcome": outcome})
 	}
 	found := s.alarms()[Quiet]
-	if len(found) != 2 || !found[0].Open || !found[0].At.Equal(monday.AddDate(0, 0, 401)) || found[1].Ended != analyzer.EndedNormal || !found[1].EndedAt.Equal(monday.AddDate(0, 0, 360)) {
+	if len(found) != 2 || !found[0].Open || !found[0].At.Equal(monday.AddDate(0, 0, 401)) || found[1].Ended != analyzer.EndedNormal || !found[1].EndedAt.Equal(monday.AddDate(0, 0, 363)) {
 		t.Fatalf("%v", told(found))
 	}
 	if want := "2 runs in a row did not end well since 27 Dec 00:00; all 300 before succeeded"; found[1].Why[0] != want {
