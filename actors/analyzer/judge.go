@@ -20,21 +20,17 @@ type surprise struct {
 	expected *sequence.Expected // the step that was likeliest in place of that target; nil if not recorded
 	after    string             // that transition's source step
 	tied     bool               // a very surprising step had the same timestamp as the previous step
-	sum      float64            // total bits of all transitions
-	n        int
-	usual    time.Duration // its usual duration: the sum of the median times between its steps
-	gaps     int           // number of its gaps that have a baseline
-	slow     float64       // sum of -ln P(T >= gap) over those gaps
+	usual    time.Duration      // its usual duration: the sum of the median times between its steps
+	gaps     int                // number of its gaps that have a baseline
+	slow     float64            // sum of -ln P(T >= gap) over those gaps
 }
 
 // leastExpected is the surprisal, in bits, from which a transition is worth explaining. For such a transition, the step
 // that was expected instead is recorded.
 const leastExpected = 3
 
-// transition adds one transition to the totals.
+// transition records a transition if it is the most surprising one so far.
 func (s *surprise) transition(m *sequence.Model, before sequence.Context, step string, bits float64) {
-	s.sum += bits
-	s.n++
 	if bits <= s.most {
 		return
 	}
@@ -69,18 +65,17 @@ func (k *kind) oddTrait(x *sequence.CaseSurprise) trait {
 	return trait{of: oddOrder, from: symbol(x.From), to: symbol(x.To)}
 }
 
-// judge compares an ended case with earlier ones on four scores: its most surprising transition, its most surprising
-// step count, the mean over all transitions, and its duration.
+// judge compares an ended case with earlier ones on three scores: its most surprising transition, its most surprising
+// step count, and its duration.
 //
 // Normal cases train the distribution of these scores. An unusual case does not, and its transitions are removed from
 // the order model again. It is learned like a normal case once its trait has become normal.
 func (a *Analyzer) judge(k *kind, c *openCase, at time.Time) {
 	x := sequence.CaseSurprise{Order: c.most, From: c.after, To: c.then}
-	x.Events, x.Mean = len(c.steps), c.sum/float64(max(1, c.n))
 	k.model.Counted(c.steps, &x)
 	x.Time = c.slowness()
 	if c.overlapped { // its steps have no meaningful order
-		x.Order, x.Mean, x.Time = 0, 0, 0
+		x.Order, x.Time = 0, 0
 		// An extra parallel step is harmless, and a missing one may still be running.
 		if usual, _ := k.model.Usual(x.Step); usual == 0 || x.Times < usual && float64(k.reopened) > caseShare*float64(k.cases) {
 			x.Count = 0
@@ -144,7 +139,7 @@ func (a *Analyzer) testCase(k *kind, c *openCase, x *sequence.CaseSurprise, at t
 	if p > limit || by != sequence.ByTime && c.wait.source == ownSource && wellEnded[c.last.step] { // a success needs no attention
 		return false
 	}
-	if (by == sequence.ByOrder || by == sequence.ByWhole) && k.interleaves(c, x) {
+	if by == sequence.ByOrder && k.interleaves(c, x) {
 		return false
 	}
 	u := k.usage(k.oddTrait(x))
@@ -152,7 +147,7 @@ func (a *Analyzer) testCase(k *kind, c *openCase, x *sequence.CaseSurprise, at t
 	if rare { // a changed process can make each case unusual in another way
 		rare, _ = k.count(k.usage(trait{of: oddAnyhow}), c, k.others()*variedOrder/normalShare, at)
 	}
-	tied := c.tied && (by == sequence.ByOrder || by == sequence.ByWhole) // steps with equal timestamps may only seem out of order
+	tied := c.tied && by == sequence.ByOrder // steps with equal timestamps may only seem out of order
 	if !rare || !alarm || tied {
 		return rare
 	}
@@ -177,9 +172,6 @@ func (a *Analyzer) testCase(k *kind, c *openCase, x *sequence.CaseSurprise, at t
 		d.Step, d.Direction = c.last.step, "slower"
 		d.Why = []string{fmt.Sprintf("slow as a whole: it took %s from %s; its waits usually add up to %s",
 			detect.Words(c.at.Sub(c.from)), a.stamp(c.from), detect.Words(c.usual))}
-	default:
-		d.Direction = "whole"
-		d.Why = []string{begun + ", " + transition, fmt.Sprintf("its %d steps are rarer together than any one of them", x.Events)}
 	}
 	a.found = append(a.found, d)
 	c.odd, u.named = true, d.Step
@@ -189,9 +181,9 @@ func (a *Analyzer) testCase(k *kind, c *openCase, x *sequence.CaseSurprise, at t
 	return true
 }
 
-// channelChances holds the Bonferroni factor for each score of a case. Duration gets 1/16 of the false alarm
-// budget, and the other scores share the rest equally.
-var channelChances = [...]float64{sequence.ByOrder: 3.2, sequence.ByCount: 3.2, sequence.ByWhole: 3.2, sequence.ByTime: 16}
+// channelChances holds the Bonferroni factor for each score of a case. They use about two thirds of the false alarm
+// budget, and duration gets the smallest part.
+var channelChances = [...]float64{sequence.ByOrder: 3.2, sequence.ByCount: 3.2, sequence.ByTime: 16}
 
 // waited adds the gap between two steps of a case to the case's totals. Several gaps may be surprisingly long together
 // even if none is alone.

@@ -37,7 +37,7 @@ func TestNormIsCalibrated(t *testing.T) {
 		for i := range cases {
 			steps := loops(r)
 			x := m.Case(steps)
-			for ch := ByOrder; ch <= ByWhole && i >= 10_000; ch++ {
+			for ch := ByOrder; ch <= ByCount && i >= 10_000; ch++ {
 				for _, alpha := range []float64{1e-2, 1e-3, 1e-4} {
 					if n.P(x, ch) <= alpha {
 						c := below[alpha]
