@@ -134,6 +134,12 @@ func (a *Analyzer) testRun(o *Observation, s *series, stated, repeated bool) {
 		a.adoptDurations(s, o.At)
 	}
 	r.noteSinceAlarm(o, s.deviating() || r.isOpen())
+	if stated && s.mayBeShort(o) {
+		a.testShortRun(o, s)
+	}
+	if r.tooShort {
+		return
+	}
 	if s.isCoveredByWindowAlarm(o.Latency) {
 		r.streak = slowRuns{}
 		return // neither report nor learn this run
@@ -151,19 +157,9 @@ func (a *Analyzer) testRun(o *Observation, s *series, stated, repeated bool) {
 	// When jobs start together, the short ones finish first, so a new series has seen only short runs. A run therefore
 	// cannot count as long until the series is three times as old as the run's duration.
 	unknowable := o.Source == ownSource && o.At.Sub(r.began) < 3*o.Latency
-	step, mayBeShort := s.resolution(), stated && s.mayBeShort(o)
-	if mayBeShort && !r.isOpen() {
-		if a.testShortRun(o, s); r.isOpen() {
-			r.took.Learn(o.At, o.Latency) // a job that is short now and then raises one alarm about a single run, and no more
-			return
-		}
-	}
+	step := s.resolution()
 	switch long := r.limit > 0 && o.Latency.Round(step)-step > r.limit.Round(step) && !unknowable; {
 	case repeated && r.isOpen():
-	case r.tooShort:
-		if mayBeShort {
-			a.followShortRuns(o, s)
-		}
 	case r.isOpen():
 		a.followRuns(o, s, long)
 	case stated && !repeated && a.testSlowdown(o, s):

@@ -85,6 +85,18 @@ func TestQuickFailuresAreNotShortRuns(t *testing.T) {
 	}
 }
 
+// proves E-4: a slow job that then ends at once has not recovered.
+func TestShortRunsAfterLongOnes(t *testing.T) {
+	a, runs := New(Config{}), backups(stat.NewRand(6), 110, oneDay, func(i int, _ time.Time) bool { return i >= 93 })
+	for i := 90; i < 93; i++ {
+		runs[i].Latency *= 5
+	}
+	found, ends := alarms(feed(a, runs)), a.Ended()
+	if len(found) != 2 || found[1].Direction != "faster" || !found[1].At.Equal(runs[93].At) || len(ends) != 1 || ends[0].How != EndedGivenUp {
+		t.Errorf("found %+v, ended %+v", found, ends)
+	}
+}
+
 // proves E-3: short runs become normal when a user adopts them, or once they have lasted.
 func TestShortRunsAreAdopted(t *testing.T) {
 	runs := backups(stat.NewRand(4), 300, oneDay, func(i int, _ time.Time) bool { return i >= 200 })

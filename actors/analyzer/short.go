@@ -56,12 +56,15 @@ func (t *shortRuns) pass(at time.Time) {
 // shown its weekend.
 func (a *Analyzer) testShortRun(o *Observation, s *series) {
 	r, t, short := s.runs, &s.runs.short, s.isShort(o.Latency)
-	if t.count(short, o.At); !short {
+	switch t.count(short, o.At); {
+	case r.tooShort:
+		a.followShortRuns(s, short, o.At)
+		return
+	case !short:
 		t.pass(o.At)
 		return
-	}
-	if t.length > 0 && o.At.Sub(t.since) < time.Duration(t.length)*apart {
-		return
+	case t.length > 0 && o.At.Sub(t.since) < time.Duration(t.length)*apart, s.deviating() && s.isShort(s.median):
+		return // one batch, or already reported by a window
 	}
 	t.fail(o.At)
 	limit, yes := a.alarming(&t.tally, max(leastShortRuns, 2*t.longest+1), o.At)
@@ -75,24 +78,26 @@ func (a *Analyzer) testShortRun(o *Observation, s *series) {
 	if t.row > 1 {
 		what = fmt.Sprintf("%d short runs in a row since %s, the last took %s", t.row, a.stamp(t.since), s.words(o.Latency))
 	}
+	if length := t.length; r.isOpen() { // an alarm about long runs must not take short ones for a recovery
+		a.runEnded(s, o.At, EndedGivenUp)
+		t.length = length
+	}
+	r.took.Learn(o.At, o.Latency) // a job that is short now and then raises one alarm about a single run, and no more
 	a.raise(&r.episode, Deviation{Entity: s.name(), Step: s.step, Channel: Run, Direction: "faster", At: o.At, From: t.since,
 		P: t.p, Limit: limit, N: t.n(), Cases: examples(o.Case), Why: []string{fmt.Sprintf("faster: %s; usually %s", what, s.words(t.median))}})
 	r.faulty, r.tooShort, r.streak, r.recovery = int(t.row), true, slowRuns{}, t.newRecovery(o.At)
 }
 
 // followShortRuns continues or ends an episode of short runs. One that soon follows another is learned as a regular pattern.
-func (a *Analyzer) followShortRuns(o *Observation, s *series) {
-	r, t, short := s.runs, &s.runs.short, s.isShort(o.Latency)
-	if t.count(short, o.At); short {
+func (a *Analyzer) followShortRuns(s *series, short bool, at time.Time) {
+	r, t := s.runs, &s.runs.short
+	if short {
 		r.faulty, t.length = r.faulty+1, max(t.length, t.row)
-		r.recovery.addFault(o.At)
-		return
+		r.recovery.addFault(at)
+	} else if r.recovery.addGood(at) || r.isIsolated(at) {
+		if r.recurs() {
+			t.pass(at)
+		}
+		a.runEnded(s, at, EndedNormal)
 	}
-	if !r.recovery.addGood(o.At) && !r.isIsolated(o.At) {
-		return
-	}
-	if r.recurs() {
-		t.pass(o.At)
-	}
-	a.runEnded(s, o.At, EndedNormal)
 }
