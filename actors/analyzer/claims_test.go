@@ -146,6 +146,15 @@ var sentences = map[string]func(f *facts, said []string) []any{
 	"# runs in a row did not end well since #; none before succeeded": func(f *facts, said []string) []any {
 		return []any{failuresIn(f.since) == len(f.since) && failuresIn(f.before) == len(f.before) && agrees(said[0], len(f.since)), f.since[0].At}
 	},
+	"# runs did not end well since #; # of the # before succeeded": func(f *facts, _ []string) []any {
+		return []any{failuresIn(f.since), f.since[0].At, len(f.before) - failuresIn(f.before), len(f.before)}
+	},
+	"faster: it took # on #; usually #": func(f *facts, _ []string) []any {
+		return []any{f.newest().Latency, f.newest().At, quantileOf(f.before, 0.5)}
+	},
+	"faster: # short runs in a row since #, the last took #; usually #": func(f *facts, _ []string) []any {
+		return []any{len(f.since), f.since[0].At, f.newest().Latency, quantileOf(f.before, 0.5)}
+	},
 	"# of # did not end well (# %) since #, against # of the # before": func(f *facts, _ []string) []any {
 		n := failuresIn(f.since)
 		return []any{n, len(f.since), fmt.Sprintf("%.0f", 100*float64(n)/float64(len(f.since))), f.since[0].At, failuresIn(f.before), len(f.before)}
@@ -247,6 +256,18 @@ func faultyRuns(r *rand.Rand, fault int) (all []Observation) {
 	return all
 }
 
+// changedNights returns the runs of a nightly job, of which those after the healthy ones take factor times as long.
+func changedNights(r *rand.Rand, healthy int, factor float64) (all []Observation) {
+	for i := range healthy + 3 {
+		o := Observation{Entity: "job:a", Step: "run", At: monday.AddDate(0, 0, i), Timed: true, Latency: time.Duration(50+r.IntN(20)) * time.Second}
+		if i >= healthy {
+			o.Latency = time.Duration(factor * float64(o.Latency))
+		}
+		all = append(all, o)
+	}
+	return all
+}
+
 // faultyCases returns cases of which the last few have one of five kinds of fault.
 func faultyCases(r *rand.Rand, fault int) (all []Observation) {
 	healthy := 600 + r.IntN(200)
@@ -318,10 +339,12 @@ func TestAlarmsAreTrue(t *testing.T) {
 	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	checked := map[string]bool{}
-	for seed := range 132 {
+	for seed := range 136 {
 		a, r := New(Config{}), rand.New(rand.NewPCG(uint64(seed), 0))
 		events := faultyRuns(r, max(0, seed%6-2))
 		switch {
+		case seed >= 132:
+			events = changedNights(r, []int{20, 90}[seed%2], []float64{0.02, 8}[seed/2%2])
 		case seed >= 128:
 			events = driftingCases(r)
 		case seed >= 120:

@@ -145,14 +145,14 @@ func TestEqualIncidentAfterRestart(t *testing.T) {
 	for _, attr := range []string{"value", "duration_ms"} {
 		s, incidents := &plain{rand: stat.NewRand(17)}, []int{-130, -60, 2}
 		for hour := -400; hour < faultyRuns; hour++ {
-			x, n := 1000+50*s.rand.Normal(), time.Duration(1)
+			x, n := 1000+50*s.rand.Normal(), 1
 			if slices.Contains(incidents, hour) {
 				if x *= 8; attr == "duration_ms" {
 					n = 3 // one slow run of a busy series is no alarm
 				}
 			}
 			for i := range n {
-				s.add("api:a", "call", "", day0.Add(time.Duration(hour)*time.Hour+i*20*time.Minute), map[string]any{attr: x})
+				s.add("api:a", "call", "", day0.Add(time.Duration(hour)*time.Hour+time.Duration(20*i)*time.Minute), map[string]any{attr: x})
 			}
 		}
 		var got []int
