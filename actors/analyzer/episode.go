@@ -30,19 +30,6 @@ func (e *episode) isOpen() bool { return !e.opened.IsZero() }
 // recurs reports whether the episode began soon after the previous one.
 func (e *episode) recurs() bool { return !e.ended.IsZero() && e.from.Sub(e.ended) <= recurrence }
 
-// recovered counts a normal event and reports whether there have been enough in a row to end the episode.
-// Infrequent series need fewer.
-func (e *episode) recovered(perDay float64) bool {
-	e.clean++
-	switch {
-	case perDay <= 2:
-		return true
-	case perDay <= rareRuns:
-		return e.clean >= 3
-	}
-	return e.clean >= 10
-}
-
 // raise reports an alarm that opens an episode or, if it is open, escalates it. It returns false if a mute prevents the escalation.
 func (a *Analyzer) raise(e *episode, d Deviation) bool {
 	if e.isOpen() {

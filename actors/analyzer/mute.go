@@ -25,7 +25,10 @@ func (a *Analyzer) followMute(s *series, at time.Time) {
 		a.windowEnded(s, at, EndedGivenUp)
 	}
 	a.finishStreaks(s, from, at, EndedGivenUp)
-	if w, ok := a.values.Peek(s.seriesID); ok && !(w.isOpen() && w.opened.Before(from)) {
+	if s.runs != nil {
+		s.runs.short.length = 0
+	}
+	if w, ok := a.values.Peek(s.seriesID); ok && (!w.isOpen() || !w.opened.Before(from)) {
 		a.valuesEnded(w, at, EndedGivenUp)
 		w.detector.Restart()
 	}
