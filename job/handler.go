@@ -79,7 +79,7 @@ type runKey struct{}
 
 // With returns a context in which [Current] returns r. The caller of a [Func] must pass such a context.
 func (r *Run) With(ctx context.Context) context.Context {
-	ctx = childkey.With(ctx, childkey.Attempt{Spawner: jobs.Spawner{JobID: r.JobID, AssignmentID: r.AssignmentID}, Counts: &r.children})
+	ctx = childkey.With(ctx, childkey.Attempt{JobID: r.JobID, AssignmentID: r.AssignmentID, Counts: &r.children})
 	return context.WithValue(ctx, runKey{}, r)
 }
 

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// history learns the usual range of a series of numbers. A level is normal if the series reached it on a quarter of its
+// history learns the usual range of the durations of a series. A level is normal if the series reached it on a quarter of its
 // recent days, or at the same time on most of the last three days or weeks. An incident counts for one day, however
 // long it lasts, so it does not hide the next one. The zero value is empty.
 type history struct {
@@ -49,7 +49,7 @@ const (
 	seasons = 3
 	// seasonSlack is how many seconds earlier or later a regular peak may come.
 	seasonSlack = 60 * 60
-	// leastMargin is the widening that makes a value an outlier, once the range covers a week.
+	// leastMargin is the widening that makes a value an outlier.
 	leastMargin = 1.5
 	// nearRange is the widening up to which a value is plainly normal. Healthy values often lie just outside the range.
 	nearRange = 1.25
@@ -241,27 +241,6 @@ func (e extent) widening(x float64) float64 {
 
 // age returns the seconds since the range's first value.
 func (e extent) age(at time.Time) int64 { return at.Unix() - e.since.Unix() }
-
-// margin returns the widening that makes a value an outlier. It is larger for a range that covers less than a day or
-// a week, which may not include a full seasonal cycle yet.
-func (e extent) margin(at time.Time) float64 {
-	switch age := e.age(at); {
-	case age < daySeconds:
-		return 3
-	case age < weekSeconds:
-		return 2
-	}
-	return leastMargin
-}
-
-// chance returns the probability of a run of values outside the range, given the sum of their ln(widening). It is the
-// probability of leaving the range, times a Pareto tail that is heavier while there are few values.
-func (e extent) chance(at time.Time, excess float64) float64 {
-	if e.n < manyValues {
-		return 2 / (e.n + 1) * math.Exp(-4*excess)
-	}
-	return blockShare / max(leastBlock, e.perDay(at)) * math.Exp(-9*excess)
-}
 
 // perDay returns the average number of values per day.
 func (e extent) perDay(at time.Time) float64 { return e.n / max(1, float64(e.age(at))/daySeconds) }
