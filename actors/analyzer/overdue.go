@@ -11,8 +11,7 @@ import (
 
 // Overdue judges runs that have started but not ended, by the durations of those that have. Each observation has a
 // run's entity, step and case, and its start in At; they must be sorted by start. Overdue returns a [Missing] alarm
-// for each run that has taken too long by the given time, at most the newest 256 of a series. It learns nothing, and the
-// caller must end the alarms.
+// for each run that has taken too long by the given time. It learns nothing, and the caller must end the alarms.
 func (a *Analyzer) Overdue(started []Observation, at time.Time) (found []Deviation) {
 	var order []seriesID
 	bySeries := map[seriesID][]*Observation{}
@@ -31,8 +30,7 @@ func (a *Analyzer) Overdue(started []Observation, at time.Time) (found []Deviati
 		if by == nil || a.muted(id.entity, id.step, at) {
 			continue
 		}
-		late := a.overdueRuns(bySeries[id], by, at)
-		found = append(found, late[max(0, len(late)-alarmsCrowd):]...)
+		found = append(found, a.overdueRuns(bySeries[id], by, at)...)
 	}
 	return found
 }
