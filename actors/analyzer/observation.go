@@ -93,7 +93,7 @@ func stated(text []byte) (value float64, valued bool, outcome string) {
 	if json.Unmarshal(text, &attrs) != nil {
 		return 0, false, ""
 	}
-	value, valued = attrs.Value.(float64)
+	value, valued = core.Number(attrs.Value)
 	outcome, _ = attrs.Outcome.(string)
 	return value, valued, outcome
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"math"
+	"strconv"
 	"strings"
 	"time"
 
@@ -67,22 +68,36 @@ func (e *Event) Latency() (d time.Duration, stated bool) {
 		return 0, false
 	}
 	var attrs struct {
-		LatencyMS  *float64 `json:"latency_ms"`
-		DurationMS *float64 `json:"duration_ms"`
-		LatencySec *float64 `json:"latency_sec"`
+		LatencyMS  any `json:"latency_ms"`
+		DurationMS any `json:"duration_ms"`
+		LatencySec any `json:"latency_sec"`
 	}
 	if json.Unmarshal(e.Attrs, &attrs) != nil {
 		return 0, false
 	}
-	switch {
-	case attrs.LatencyMS != nil:
-		return milliseconds(*attrs.LatencyMS), true
-	case attrs.DurationMS != nil:
-		return milliseconds(*attrs.DurationMS), true
-	case attrs.LatencySec != nil:
-		return milliseconds(1000 * *attrs.LatencySec), true
+	if ms, ok := Number(attrs.LatencyMS); ok {
+		return milliseconds(ms), true
 	}
-	return 0, false
+	if ms, ok := Number(attrs.DurationMS); ok {
+		return milliseconds(ms), true
+	}
+	sec, ok := Number(attrs.LatencySec)
+	return milliseconds(1000 * sec), ok
+}
+
+// Number returns the measurement in a decoded JSON value. Exports often quote or pad their numbers, so a string such
+// as " 12.5" counts too.
+func Number(v any) (x float64, ok bool) {
+	text, quoted := v.(string)
+	if !quoted {
+		x, ok = v.(float64)
+		return x, ok
+	}
+	x, err := strconv.ParseFloat(strings.TrimSpace(text), 64)
+	if err != nil || strings.ContainsAny(text, "nNxX_") { // NaN, Inf and Go's own notations
+		return 0, false
+	}
+	return x, true
 }
 
 // mayHaveLatency reports whether attrs might contain a latency field. Most events have none, and this check is much
