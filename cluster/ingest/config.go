@@ -95,15 +95,17 @@ type Rule struct {
 	Attrs     map[string]string `yaml:"attrs"`     // maps each attr name to a path; the value is copied unchanged
 	Keep      bool              `yaml:"keep"`      // the other top-level fields become attrs, too
 	Rename    map[string]string `yaml:"rename"`    // maps old names to new names, for attrs copied by Keep
-	Durations map[string]Span   `yaml:"durations"` // maps each attr name to two time fields; the value is their difference in milliseconds
+	Durations map[string]Span   `yaml:"durations"` // maps each attr name to a duration, which is stored in milliseconds
 	Drop      []string          `yaml:"drop"`      // attrs that are left out
 	Hash      []string          `yaml:"hash"`      // tags and attrs that become a keyed hash
 }
 
-// Span is the time between two fields.
+// Span is a duration: the time between two fields, or the length that one field states.
 type Span struct {
-	From string `yaml:"from"` // path of a timestamp field
-	To   string `yaml:"to"`
+	From  string `yaml:"from,omitempty"` // path of a timestamp field
+	To    string `yaml:"to,omitempty"`
+	Field string `yaml:"field,omitempty"` // path of a length, in place of From and To
+	Unit  string `yaml:"unit,omitempty"`  // of that length: one of [when.LengthUnits]
 }
 
 func (c Config) validate() error {
@@ -167,8 +169,8 @@ func (r *Rule) problems() (p []string) {
 		bad("%v", err)
 	}
 	for name, s := range r.Durations {
-		if s.From == "" || s.To == "" {
-			bad("durations.%s needs from and to", name)
+		if s.Field == "" && (s.From == "" || s.To == "") || s.Field != "" && (s.From+s.To != "" || !when.IsLengthUnit(s.Unit)) {
+			bad("durations.%s needs from and to, or a field and its unit: %s", name, when.LengthUnits)
 		}
 	}
 	slices.Sort(p)

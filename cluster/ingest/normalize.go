@@ -267,21 +267,37 @@ func (r *rule) attrsOf(doc map[string]any) (map[string]any, error) {
 		}
 	}
 	for name, span := range r.Durations {
-		from, to := lookup(doc, span.From), lookup(doc, span.To)
-		if noTime(from) || noTime(to) {
-			continue // the start or end time is missing
-		}
-		a, err1 := parseTime(&r.style, from)
-		b, err2 := parseTime(&r.style, to)
-		if err := errors.Join(err1, err2); err != nil {
+		d, stated, err := span.of(doc, &r.style)
+		if err != nil {
 			return nil, fmt.Errorf("durations.%s: a field %w", name, err)
 		}
-		attrs[name] = json.Number(strconv.FormatFloat(float64(b.Sub(a))/float64(time.Millisecond), 'f', -1, 64))
+		if stated {
+			attrs[name] = json.Number(strconv.FormatFloat(float64(d)/float64(time.Millisecond), 'f', -1, 64))
+		}
 	}
 	for _, name := range r.Drop {
 		delete(attrs, name)
 	}
 	return attrs, nil
+}
+
+// of returns the duration in doc. It is not stated if one of its fields is empty.
+func (s Span) of(doc map[string]any, style *when.Style) (d time.Duration, stated bool, err error) {
+	if s.Field != "" {
+		text, _ := scalar(lookup(doc, s.Field))
+		if noTime(text) {
+			return 0, false, nil
+		}
+		d, err = when.Length(text, s.Unit)
+		return d, true, err
+	}
+	from, to := lookup(doc, s.From), lookup(doc, s.To)
+	if noTime(from) || noTime(to) {
+		return 0, false, nil
+	}
+	start, err1 := parseTime(style, from)
+	end, err2 := parseTime(style, to)
+	return end.Sub(start), true, errors.Join(err1, err2)
 }
 
 // hash replaces a value with its keyed hash (HMAC-SHA-256, 16 bytes). Equal values stay equal, but cannot be

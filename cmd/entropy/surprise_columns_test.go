@@ -39,7 +39,7 @@ func TestColumnGuesses(t *testing.T) {
 		{"Case ID,Activity,Timestamp", "ORDER,STEP,{1/2/2006 15:04}", "", "dates have the month first", true},
 		{"order_id,status,timestamp,tags,more", "ORDER,STEP," + iso + ",red;large,a;b;c", "", "case = order_id", true},
 		{"order_id#status#timestamp", "ORDER#STEP#" + iso, "--separator #", "case = order_id", true},
-		{"a,b,c", "ORDER,STEP," + iso, "", "a was taken for the case only because", false},
+		{"a,b,c", "ORDER,STEP," + iso, "", "--time-column c --entity-column FIELD --case-column FIELD --step-column FIELD", false},
 		{"a,b,c", "ORDER,STEP," + iso, "--case-column a --step-column b", "time = c, step = b, case = a", true},
 		{"order_id,status,timestamp", "ORDER,STEP,{2006-01-02}", "", "timestamp does not change within a case", false},
 		{"order_id,status,timestamp\nA0,lost,never", "ORDER,STEP," + iso, "", "1 of 901 records were skipped", false},

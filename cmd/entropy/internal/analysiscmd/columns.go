@@ -86,39 +86,27 @@ func (l *preview) doubt(format string, args ...any) {
 	l.Doubts = append(l.Doubts, fmt.Sprintf(format, args...))
 }
 
-func rivalDoubt(use string, rival *field) string {
-	return "the " + use + " could also be " + rival.Name
-}
-
 // pick assigns a role, such as "time" or "step", to the unassigned field with the highest score, and returns the
-// field's name. Scores are compared lexicographically, and a nil score excludes a field. If the two best scores match
-// in all but their last element, the choice is uncertain and pick adds a warning to l.Doubts, except for the roles
-// "entity" and "value".
+// field's name. Scores are compared lexicographically, and a nil score excludes a field. The fields whose scores match the
+// best in all but the last element become its rivals.
 func (l *preview) pick(use string, score func(f *field) []int) string {
-	var best, rival *field
-	var most []int
+	var best *field
+	scores := map[*field][]int{}
 	for i := range l.Fields {
-		f := &l.Fields[i]
-		if f.Use != "" || f.filled == 0 {
-			continue
-		}
-		s := score(f)
-		switch tie := s != nil && best != nil && slices.Equal(s[:len(s)-1], most[:len(most)-1]); {
-		case s == nil:
-		case slices.Compare(s, most) > 0:
-			if rival = nil; tie {
-				rival = best
+		if f := &l.Fields[i]; f.Use == "" && f.filled > 0 {
+			if scores[f] = score(f); slices.Compare(scores[f], scores[best]) > 0 {
+				best = f
 			}
-			best, most = f, s
-		case tie:
-			rival = f
 		}
 	}
 	if best == nil {
 		return ""
 	}
-	if best.Use = use; rival != nil && use != "entity" && use != "value" {
-		l.doubt("%s", rivalDoubt(use, rival))
+	best.Use = use
+	for f, s := range scores {
+		if s != nil && f != best && slices.Equal(s[:len(s)-1], scores[best][:len(s)-1]) {
+			f.rivalFor = use
+		}
 	}
 	return best.Name
 }
@@ -126,6 +114,14 @@ func (l *preview) pick(use string, score func(f *field) []int) string {
 // used returns the field with the given role, or nil.
 func (l *preview) used(use string) *field {
 	if i := slices.IndexFunc(l.Fields, func(f field) bool { return f.Use == use }); i >= 0 {
+		return &l.Fields[i]
+	}
+	return nil
+}
+
+// field returns the field with the given name, or nil.
+func (l *preview) field(name string) *field {
+	if i := slices.IndexFunc(l.Fields, func(f field) bool { return f.Name == name }); i >= 0 {
 		return &l.Fields[i]
 	}
 	return nil
@@ -201,14 +197,11 @@ func (l *preview) guessCase() string {
 			return nil
 		case !id && (stepNames().MatchString(f.Name) || rank(f.Name, standardSteps) > 0 || strings.HasPrefix(f.Name, "case:")):
 			return nil
-		case !named && !id && (f.numbers > 0 || f.clocks > 0 || f.Values < 20 || f.filled > 50*f.Values):
+		case !named && !id:
 			return nil
 		}
 		return []int{standard, boolToInt(named && id), boolToInt(named), boolToInt(id), f.Values}
 	})
-	if name != "" && rank(name, standardCases) == 0 && !caseNames().MatchString(name) && !idNames().MatchString(name) {
-		l.doubt("%s was taken for the case only because its values repeat", name)
-	}
 	i := slices.IndexFunc(l.Fields, func(f field) bool {
 		return f.Use == "" && caseNames().MatchString(f.Name) && idNames().MatchString(f.Name)
 	})
@@ -240,8 +233,6 @@ func (l *preview) guessTime() string {
 		return "{" + name + "} {" + l.Fields[clock].Name + "}"
 	case f.varies(cases) == 0:
 		l.doubt("%s does not change within a case", name)
-	case f.numbers == f.filled && !timeNames().MatchString(name):
-		l.doubt("%s was taken for the time only because of the size of its numbers", name)
 	}
 	return name
 }
@@ -256,30 +247,19 @@ func (l *preview) guessStep() string {
 		standard, varies := rank(f.Name, standardSteps), f.varies(cases)
 		switch {
 		case standard > 0 && f.repeats():
-		case f.Values > 100 || f.isTime() || !f.repeats():
-			return nil
-		case !isStepName(f.Name) && (cases == nil || varies == 0 || f.numbers > 0 || f.Values < 2):
+		case f.Values > 100 || f.isTime() || !f.repeats() || !isStepName(f.Name):
 			return nil
 		}
-		return []int{boolToInt(f.Values > 1) * varies, standard, boolToInt(isStepName(f.Name)), boolToInt(f.numbers == 0), f.Values}
+		return []int{boolToInt(f.Values > 1) * varies, standard, boolToInt(f.numbers == 0), f.Values}
 	})
 	switch {
 	case name == "" && cases != nil:
 		l.doubt("no column looks like the step")
 	case name == "":
-	case !isStepName(name):
-		l.doubt("%s was taken for the step only because it changes within a case", name)
 	case l.used("step").varies(cases) == 0:
 		l.doubt("%s does not change within a case", name)
-	case cases == nil && slices.ContainsFunc(l.Fields, numberedCases):
-		l.doubt("no column looks like the case")
 	}
 	return name
-}
-
-// numberedCases reports whether the values of an unassigned field look like numeric case IDs.
-func numberedCases(f field) bool {
-	return f.Use == "" && f.numbers == f.filled && f.Values >= 20 && 2*f.Values <= f.filled && !measure().MatchString(f.Name)
 }
 
 // measure matches the names of numeric columns that hold measurements rather than IDs.

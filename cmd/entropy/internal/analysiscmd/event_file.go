@@ -33,6 +33,7 @@ type eventFile struct {
 	quiet func() bool // see records.Options
 
 	piped         bool // the input can be read only once
+	headless      bool // it is a table without a header
 	format, about string
 
 	earlier []analysis.Import // the imports whose mapping the file may inherit, newest first
@@ -122,7 +123,7 @@ func (f *eventFile) records(ctx context.Context) recordSeq {
 				Format: f.o.format, Encoding: f.o.encoding, Separator: f.o.separator, Now: f.now, Quiet: f.quiet})
 		}
 		if err == nil {
-			f.format, f.about = r.Format, r.About()
+			f.format, f.about, f.headless = r.Format, r.About(), r.Headless
 		}
 		for ; err == nil; err = context.Cause(ctx) {
 			var rec records.Record

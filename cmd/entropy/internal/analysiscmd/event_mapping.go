@@ -80,7 +80,7 @@ func (f *eventFile) sample(all recordSeq) error {
 		l.names = append(l.names, l.Fields[i].Name)
 	}
 	slices.Sort(l.names)
-	l.Format, l.About, l.total = f.format, f.about, l.Records
+	l.Format, l.About, l.headless, l.total = f.format, f.about, f.headless, l.Records
 	return nil
 }
 
@@ -179,6 +179,10 @@ func (f *eventFile) chooseColumns() error {
 	if x := l.used("case"); o.sends && isColumn(named.caseID) && x != nil && x.Values == x.filled && !isColumn(c.step) && isColumn(c.entity) {
 		l.doubt("with --case, a %s that stops can be missed; import the source again with --key %s and without --case", c.entity, cmp.Or(c.key, c.caseID))
 	}
+	if l.inherited == "" && (o.suffix != "" || o.columns.time == "") {
+		l.askRoles(named)
+	}
+	l.askUnit(c)
 	config.Rules = append([]ingest.Rule{c.rule(f.source())}, config.Rules...)
 	if l.first == "" && cmp.Or(o.times["first"], o.times["format"], config.Times.First, config.Times.Format) == "" {
 		l.first = l.order()
@@ -281,7 +285,7 @@ func (f *eventFile) noteMapping() {
 		if l.columns.key != "" {
 			note("rows are identified by " + l.columns.key + "; other columns are stored only if they are analyzed")
 		}
-		if names := l.unused(); len(names) > 0 {
+		if names := l.fieldNames(func(x *field) bool { return x.Use == "" && x.filled > 0 }); len(names) > 0 {
 			note("not analyzed: " + cli.Shorten(strings.Join(names, ", "), 400))
 		}
 		for _, doubt := range l.Doubts {

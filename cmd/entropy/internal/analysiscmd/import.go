@@ -20,10 +20,12 @@ import (
 
 const importLong = `Import events from files into the ledger.
 
-A file can be CSV with a header row (any separator), JSON (lines, concatenated objects or
+A file can be CSV (any separator, with or without a header), JSON (lines, concatenated objects or
 an array), an XES event log or a system log, and may be compressed. Events in Entropy's
 envelope format are imported as they are. Other records are mapped by your flags, or else by
 the control plane's rules, or else as --look shows. The rows of a file can be in any order.
+If the columns or the unit of a duration are not clear, nothing is imported, and the error
+shows the command to complete.
 
   entropy import --look orders.csv
   entropy import --source shop orders.csv

@@ -56,7 +56,7 @@ func (c columns) keepOnlyKey(r *ingest.Rule) {
 	if r.Keep = false; r.Attrs == nil {
 		r.Attrs = map[string]string{}
 	}
-	if attr, _ := c.durationAttr(); attr == c.duration {
+	if attr := c.durationAttr(); attr == c.duration {
 		r.Attrs[attr] = attr
 	}
 	if c.value == "value" {

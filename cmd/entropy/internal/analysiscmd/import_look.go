@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
@@ -33,7 +34,10 @@ type preview struct {
 	Take    string            `json:"take"`             // the command that imports the file
 	Doubts  []string          `json:"doubts,omitempty"` // warnings about uncertain column roles
 
+	questions []question // what the user must settle before the file is read
+
 	columns    columns  // inferred roles; zero if existing rules map the fields
+	headless   bool     // the columns have no names
 	orders     bool     // each row is a whole order: it has no case, and most rows span more than longStep
 	sampleFull bool     // the sample is full; further records only settle the order of day and month
 	first      string   // the order of day and month, if the dates showed it
@@ -56,6 +60,7 @@ type field struct {
 	Values   int      `json:"values"`        // number of distinct values
 	Examples []string `json:"examples"`
 
+	rivalFor     string // a role that fits this field as well as the one that got it
 	seen         map[string]int
 	cells        []string // the field's value in each sampled record
 	filled, time int
@@ -116,7 +121,13 @@ func (f *eventFile) completePreview() error {
 		}
 	}
 	o.rules = cmp.Or(o.rules, l.Rules)
-	if l.Take = o.command(f.name); l.columns.time == "" {
+	l.Take = o.command(f.name)
+	if len(l.questions) > 0 {
+		l.Take, l.Events = l.Take+" "+cli.ShellWords(f.completingFlags()), l.Events[:0]
+		l.Doubts = append(l.reasons(), l.Doubts...)
+		return nil
+	}
+	if l.columns.time == "" {
 		return nil
 	}
 	config := ingest.Config{Times: l.times, Rules: []ingest.Rule{l.columns.rule(f.source())}}
@@ -170,13 +181,13 @@ func (f *field) add(v any, record int) {
 		b, _ := json.Marshal(v) // cannot fail: the value was decoded from JSON
 		s = string(b)
 	}
-	if s == "" {
+	if s = strings.TrimSpace(s); s == "" {
 		return
 	}
 	f.filled++
 	f.cells = append(append(f.cells, make([]string, max(0, record-len(f.cells)))...), s)
-	_, notNumber := strconv.ParseFloat(s, 64)
-	f.numbers += boolToInt(notNumber == nil)
+	_, isNumber := core.Number(s)
+	f.numbers += boolToInt(isNumber)
 	f.clocks += boolToInt(clockOnly().MatchString(s))
 	if f.seen[s] == 0 {
 		f.Values++
@@ -191,7 +202,7 @@ func (f *field) add(v any, record int) {
 	}
 	if t, err := style.Parse(s); err == nil && t.Year() > 1970 && t.Year() < 2100 || errors.Is(err, when.ErrAmbiguous) {
 		f.time++
-		f.dates += boolToInt(!strings.Contains(s, ":") && (notNumber != nil || len(s) == len("20060102")))
+		f.dates += boolToInt(!strings.Contains(s, ":") && (!isNumber || len(s) == len("20060102")))
 	}
 }
 

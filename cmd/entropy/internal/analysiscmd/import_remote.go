@@ -1,6 +1,7 @@
 package analysiscmd
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -20,7 +21,7 @@ func (f *eventFile) detectFor(ctx context.Context, in entropy.IngestService, all
 	l, o := f.look, f.o
 	switch {
 	case o.rules != "" || o.columns != (columns{}) || undetected != nil && len(l.sample) == 0:
-		return undetected
+		return cmp.Or(undetected, f.checkClear())
 	case undetected == nil && l.Rules == "" && l.columns.time == "": // envelopes, or nothing that the CLI can read
 		f.raw = o.source == "" && len(o.times) == 0
 		return nil
@@ -36,7 +37,7 @@ func (f *eventFile) detectFor(ctx context.Context, in entropy.IngestService, all
 		return cli.Usagef("%s: the control plane's rules read this file, so --source and --times do not apply", f.name).
 			WithHint("change those rules, or map the file yourself with --time or --normalize")
 	case local, len(results) > 0 && !known && (!f.piped || f.format != records.JSON): // a pipe's first objects say little about the rest
-		return undetected
+		return cmp.Or(undetected, f.checkClear())
 	}
 	if f.raw = true; undetected == nil && known && f.ordersLike(results) {
 		return nil

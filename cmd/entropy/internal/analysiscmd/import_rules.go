@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
+	"github.com/entropy-fabric/entropy/internal/format/when"
 	"github.com/entropy-fabric/entropy/internal/format/yamlfile"
 )
 
@@ -119,7 +120,8 @@ func (o *importOptions) register(s *pflag.FlagSet, with string) {
 	column(&o.columns.caseID, "case", "with the case ID, or none"+naming)
 	column(&o.columns.entity, "entity", "with the entity, or none"+naming)
 	column(&o.columns.outcome, "outcome", "that says whether a run succeeded, or none"+detected)
-	column(&o.columns.duration, "duration", "with the duration in seconds (milliseconds if its name ends in _ms), or a second timestamp, or none"+detected)
+	column(&o.columns.duration, "duration", "with the duration, or a second timestamp, or none"+detected)
+	s.StringVar(&o.columns.unit, unitFlag, "", with+"`UNIT` of the duration: "+when.LengthUnits+" (default: from the field's name, as in took_ms)")
 	column(&o.columns.value, "value", "with a number to watch instead of the duration, or none"+detected)
 	s.StringVar(&o.source, "source", "", with+"`NAME` of the system that the events come from (default: their own, or the file's name)")
 	s.StringVar(&o.rules, "normalize", "",
@@ -127,7 +129,7 @@ func (o *importOptions) register(s *pflag.FlagSet, with string) {
 	s.StringToStringVar(&o.times, "times", nil,
 		with+"how to parse timestamps, as `KEY=VALUE`: first=day, first=month, zone=Europe/Berlin, unit=ms, format=%d.%m.%Y")
 	s.StringVar(&o.separator, "separator", "", with+"`CHARACTER` between the cells of a table, or tab"+detected)
-	s.StringVar(&o.encoding, "encoding", "", with+"character `ENCODING`, such as windows-1252 (default: UTF-8, or UTF-16 if detected)")
+	s.StringVar(&o.encoding, "encoding", "", with+"character `ENCODING`, such as windows-1252 (default: UTF-8, or UTF-16 with a byte order mark)")
 }
 
 // load checks the options and reads the rules file. It does so once, because that file may be a pipe.
@@ -137,6 +139,8 @@ func (o *importOptions) load() error {
 		return nil
 	case isColumn(o.columns.duration) && isColumn(o.columns.value):
 		return cli.Usagef("--duration%s and --value%[1]s cannot be analyzed together", o.suffix).WithHint("choose one of them")
+	case o.columns.unit != "" && !when.IsLengthUnit(o.columns.unit):
+		return cli.Usagef("invalid --%s %q", unitFlag, o.columns.unit).WithHint("use %s", when.LengthUnits)
 	case o.source != "" && (core.ValidateID("source", o.source) != nil || strings.Contains(o.source, ":") ||
 		strings.HasPrefix(strings.ToLower(o.source)+".", core.FindingPrefix)):
 		return cli.Usagef("invalid --source %q", o.source).WithHint("use letters, digits, '-' and '_', as in --source shop; the name entropy is reserved")
@@ -180,7 +184,7 @@ func (o *importOptions) setTimes(t *ingest.Times) error {
 // command returns the command that imports a file with these options.
 func (o *importOptions) command(file string) string {
 	words, flags := []string{"entropy", "import"}, o.columns.byUse()
-	flags["key"] = o.columns.key
+	flags["key"], flags[unitFlag] = o.columns.key, o.columns.unit
 	maps.Copy(flags, map[string]string{"format": o.format, "encoding": o.encoding, "separator": o.separator, "normalize": o.rules, "source": o.source})
 	for _, name := range slices.Sorted(maps.Keys(flags)) {
 		if flags[name] != "" {

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
+	"github.com/entropy-fabric/entropy/internal/format/when"
 )
 
 // source returns the name that the file's series get: that of --source, or else the file's.
@@ -50,7 +51,7 @@ func (f *eventFile) spec() analysis.ImportSpec {
 	}
 	if l := f.look; f.isTable() {
 		s.Mapping = l.columns.byUse()
-		s.Mapping["key"] = l.columns.key
+		s.Mapping["key"], s.Mapping[unitFlag] = l.columns.key, l.columns.unit
 		if f.detectsMeasures() {
 			s.Mapping[imports.Detected] = "outcome,duration,value"
 		}
@@ -83,6 +84,9 @@ func (f *eventFile) inherit(times *ingest.Times) columns {
 	if take(&c.outcome, was["outcome"]); c.duration == "" && c.value == "" {
 		take(&c.duration, was["duration"])
 		take(&c.value, was["value"])
+	}
+	if column := l.field(c.duration); column != nil && c.duration == was["duration"] && column.isNumber() {
+		c.unit = cmp.Or(c.unit, was[unitFlag], column.unit(), when.Seconds) // a source keeps its unit
 	}
 	if c.time != "" {
 		return c

@@ -1,17 +1,21 @@
 package analysiscmd
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/when"
 )
 
 // measures names the columns that hold a step's outcome, duration and value. Each is a name, noColumn or empty.
 type measures struct {
 	outcome, duration, value string
+	unit                     string // of a duration column that holds lengths; see [when.LengthUnits]
 	from, to                 string // start and end time columns, used if there is no duration column
 }
 
@@ -20,16 +24,39 @@ var standardDurations = []string{"latency_ms", "duration_ms", "latency_sec"}
 
 var (
 	outcomeNames = lazyregexp.New(`(?i)(^|[._ -])(outcome|result|conclusion|verdict|ergebnis)$`)
-	exitNames    = lazyregexp.New(`(?i)(exit|return|error)[._ -]?(code|status)$|^(rc|exit)$`)
+	exitNames    = lazyregexp.New(`(?i)(exit|return|error)[._ -]?(code|status|val(ue)?)$|^(rc|exit)$`)
 	troubleNames = lazyregexp.New(`(?i)status|success|fail|error|(^|[._ -])(ok|state|passed)$`)
 	statusNames  = lazyregexp.New(`(?i)status|(^|[._ -])(state|stage|phase)$`)
 	outcomeWords = lazyregexp.New(
 		`(?i)^(ok|succe(ss|ssful|eded)|pass(ed)?|completed|done|fail(ed|ure)?|error|time(d)?[_ ]?out|cancell?ed|skipped|aborted|killed)$`)
 	durationNames = lazyregexp.New(`(?i)duration|latency|elapsed|run[._ -]?time|dauer|(^|[._ (-])(took|s|secs?|seconds|ms|millis|milliseconds)\)?$`)
-	millisNames   = lazyregexp.New(`(?i:(^|[._ (-])(ms|millis|milliseconds)\)?)$|[a-z]M(s|illis)$`)
-	otherUnits    = lazyregexp.New(`(?i)(^|[._ (-])(ns|us|m|mins?|minutes|h|hours|d|days)\)?$|(^|[._ -])per[._ -]`)
+	rateNames     = lazyregexp.New(`(?i)(^|[._ -])per[._ -]`)
+	lastWord      = lazyregexp.New(`([A-Z]?[a-zµ]+|[A-Z]+)[)\]]?$`)
 	jobNames      = lazyregexp.New(`(?i)^(job|pipeline|workflow|dag|script|queue)([._ -]?name)?$`)
 )
+
+// unitWords maps the last word of a column's name to the unit that it states. Its first word for a unit is shown to the user.
+var unitWords = map[string][]string{
+	when.Nanos: {"nanoseconds", "ns", "nanos"}, when.Micros: {"microseconds", "us", "µs", "micros"},
+	when.Millis: {"milliseconds", "ms", "millis", "msec"}, when.Seconds: {"seconds", "s", "sec", "secs"},
+	"m": {"minutes", "min", "mins"}, "h": {"hours", "h"}, "d": {"days", "d"}, when.Clock: {"hh:mm:ss"},
+}
+
+// unit returns the unit of a duration that the field's name or notation states, or "".
+func (f *field) unit() string {
+	if len(f.Examples) > 0 {
+		if _, err := when.Length(f.Examples[0], when.Clock); err == nil {
+			return when.Clock
+		}
+	}
+	word := strings.ToLower(strings.TrimRight(lastWord().FindString(f.Name), ")]"))
+	for unit, words := range unitWords {
+		if slices.Contains(words, word) {
+			return unit
+		}
+	}
+	return ""
+}
 
 // recurs reports whether a field holds the names of things that run repeatedly, such as nightly jobs, rather than the
 // IDs of single runs (cases). The field must be named like "job" or "pipeline", and its values must on average either
@@ -91,7 +118,14 @@ func durationScore(f *field) []int {
 	if i := slices.Index(standardDurations, f.Name); i >= 0 && f.isNumber() {
 		return []int{len(standardDurations) - i, 0}
 	}
-	if !f.isNumber() || f.isTime() || !durationNames().MatchString(f.Name) || otherUnits().MatchString(f.Name) {
+	if !f.isNumber() || f.isTime() || !durationNames().MatchString(f.Name) || rateNames().MatchString(f.Name) {
+		return nil
+	}
+	return []int{0, 0}
+}
+
+func clockDurationScore(f *field) []int {
+	if f.unit() != when.Clock || !durationNames().MatchString(f.Name) {
 		return nil
 	}
 	return []int{0, 0}
@@ -120,7 +154,7 @@ func (l *preview) guessRest(c *columns, given columns) {
 		for i := range l.Fields {
 			f := &l.Fields[i]
 			named := f.Name == given.duration && (f.isTime() || f.numbers == 0 && (f.time > 0 || f.numericDates))
-			if f.isPlanned() == planned && (named || f.isTime() && c.duration == "" && !isColumn(c.value) && changes(f)) {
+			if f.isPlanned() == planned && (named || f.isTime() && (!l.headless || !f.isNumber()) && c.duration == "" && !isColumn(c.value) && changes(f)) {
 				l.span(c, f, given)
 			}
 		}
@@ -130,6 +164,9 @@ func (l *preview) guessRest(c *columns, given columns) {
 			f.Use, *name = "", ""
 		}
 	}
+	if c.duration == "" && !isColumn(c.value) {
+		c.duration = l.pick("duration", clockDurationScore)
+	}
 	if c.value == "" && !isColumn(c.duration) {
 		c.value = l.pick("value", func(f *field) []int {
 			if (f.Name != "value" || !f.isNumber()) && (!changes(f) || !f.isMeasurement(l.total) || troubleNames().MatchString(f.Name)) {
@@ -137,6 +174,9 @@ func (l *preview) guessRest(c *columns, given columns) {
 			}
 			return []int{boolToInt(f.Name == "value"), boolToInt(measure().MatchString(f.Name)), f.Values}
 		})
+	}
+	if f := l.used("duration"); f != nil && c.from == "" {
+		c.unit = cmp.Or(c.unit, f.unit())
 	}
 	l.doubtUnused(c, given, changes)
 }
@@ -150,7 +190,7 @@ func (l *preview) doubtUnused(c *columns, given columns, changes func(*field) bo
 			if given.duration == "" && (!isColumn(c.duration) || c.from != "") {
 				l.doubt("%s looks like a second time, and was not analyzed", f.Name)
 			}
-		case f.verdicts() >= 0.5 || outcomeNames().MatchString(f.Name) || troubleNames().MatchString(f.Name):
+		case f.looksLikeOutcome():
 			if given.outcome == "" && c.outcome == "" {
 				l.doubt("%s looks like an outcome, and was not analyzed", f.Name)
 			}
@@ -162,25 +202,19 @@ func (l *preview) doubtUnused(c *columns, given columns, changes func(*field) bo
 	}
 }
 
-// unused returns the names of the columns that are not analyzed.
-func (l *preview) unused() (names []string) {
-	for i := range l.Fields {
-		if f := &l.Fields[i]; f.Use == "" && f.filled > 0 {
-			names = append(names, f.Name)
-		}
-	}
-	return names
+func (f *field) looksLikeOutcome() bool {
+	return f.verdicts() >= 0.5 || outcomeNames().MatchString(f.Name) || troubleNames().MatchString(f.Name)
 }
 
-// durationAttr returns the name of the event attribute that receives the duration column, and the duration's unit.
-func (m measures) durationAttr() (attr, unit string) {
+// durationAttr returns the name of the event attribute that receives the duration.
+func (m measures) durationAttr() string {
 	switch {
+	case m.from == "" && m.unit == when.Seconds:
+		return "latency_sec"
 	case m.duration == "latency_ms":
-		return m.duration, "milliseconds"
-	case m.from != "" || millisNames().MatchString(m.duration):
-		return "duration_ms", "milliseconds"
+		return m.duration
 	}
-	return "latency_sec", "seconds"
+	return "duration_ms"
 }
 
 // addTo extends the import rule r to copy the outcome, duration and value columns into the tags and attributes that the
@@ -195,10 +229,13 @@ func (m measures) addTo(r *ingest.Rule) {
 	}
 	attr := ""
 	if isColumn(m.duration) {
-		attr, _ = m.durationAttr()
-		if m.from != "" {
+		switch attr = m.durationAttr(); {
+		case m.from != "":
 			r.Durations = map[string]ingest.Span{attr: {From: m.from, To: m.to}}
-		} else if attr != m.duration {
+		case m.unit == "": // such a file is previewed, but not imported
+		case m.unit != when.Seconds && m.unit != when.Millis:
+			r.Durations = map[string]ingest.Span{attr: {Field: m.duration, Unit: m.unit}}
+		case attr != m.duration:
 			attrs[attr] = m.duration
 		}
 	}
@@ -223,10 +260,10 @@ func (m measures) words() (parts []string) {
 	if isColumn(m.outcome) {
 		parts = append(parts, "outcome = "+m.outcome)
 	}
-	if _, unit := m.durationAttr(); m.from != "" {
+	if m.from != "" {
 		parts = append(parts, "duration = from "+m.from+" to "+m.to)
-	} else if isColumn(m.duration) {
-		parts = append(parts, "duration = "+m.duration+" (in "+unit+")")
+	} else if isColumn(m.duration) && m.unit != "" {
+		parts = append(parts, "duration = "+m.duration+" (in "+unitWords[m.unit][0]+")")
 	}
 	if isColumn(m.value) {
 		parts = append(parts, "value = "+m.value)
@@ -243,7 +280,7 @@ func (c columns) byUse() map[string]string {
 func (l *preview) unreadable(c columns) string {
 	for i := range l.Fields {
 		f := &l.Fields[i]
-		if !f.isNumber() && (f.Use == "value" || f.Use == "duration" && c.from == "") {
+		if !f.isNumber() && (f.Use == "value" || f.Use == "duration" && c.from == "" && c.unit != when.Clock) {
 			return f.Name
 		}
 	}

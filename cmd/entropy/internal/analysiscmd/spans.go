@@ -82,7 +82,6 @@ func (l *preview) span(c *columns, second *field, given columns) {
 	if given.duration == "" && 20*min(before, after) >= max(before, after) {
 		return
 	}
-	l.Doubts = slices.DeleteFunc(l.Doubts, func(d string) bool { return d == rivalDoubt("time", second) })
 	second.Use, c.duration, c.from, c.to = "duration", second.Name, first.Name, second.Name
 	if before > after || before+after == 0 { // if no row shows the order, the time is the end
 		c.from, c.to = c.to, c.from
@@ -128,8 +127,12 @@ func (l *preview) isOrderStatus(c *columns, f *field) bool {
 func (l *preview) areOrderLines(orders columns) bool {
 	step, cases := l.used("step"), l.used("case")
 	sharedStart := slices.ContainsFunc(l.Fields, func(f field) bool { return f.Name == orders.from && f.varies(cases) == 0 })
-	otherID := !caseNames().MatchString(cases.Name) && caseNames().MatchString(orders.from) // such as the employee of an order
-	return step == nil || step.varies(cases) == 0 || (sharedStart || otherID) && !isStepName(step.Name) && isDelivery(orders.to)
+	otherID := !caseNames().MatchString(cases.Name) && caseNames().MatchString(orders.from)                     // such as the employee of an order
+	labeled := slices.ContainsFunc(l.Fields, func(f field) bool { return f.isLabel() && f.varies(cases) == 1 }) // it may name steps
+	if step != nil {
+		return step.varies(cases) == 0
+	}
+	return !labeled || (sharedStart || otherID) && isDelivery(orders.to)
 }
 
 // isEmptyTime reports whether a field is named like a date, but no row has filled it in yet.

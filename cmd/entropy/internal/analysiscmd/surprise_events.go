@@ -168,6 +168,9 @@ func (f *fileFlags) prepare(ctx context.Context, file *eventFile, files int) err
 	if err := file.detect(file.records(ctx)); err != nil {
 		return err
 	}
+	if err := file.checkClear(); err != nil {
+		return err
+	}
 	if file.noteMapping(); file.look.mapped {
 		f.doubts = append(f.doubts, file.look.Doubts...)
 	}

@@ -43,6 +43,7 @@ type App struct {
 	failure int  // exit code from the command's FailsWith annotation; if 0, the code depends on the error
 	started bool // the command has started; earlier errors are usage errors
 
+	args     []string // the command line, without the program
 	last     string   // see NoteLast
 	remarks  []string // see Remarkf
 	remarked bool     // see PrintRemarks
@@ -56,6 +57,7 @@ type App struct {
 // Run executes one command line and returns the exit code. It prints any error to stderr, in up to three lines.
 func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 	a.started, a.last, a.remarks, a.remarked = false, "", nil, false
+	a.args = args
 	defer func() {
 		if a.last != "" {
 			a.Notef("%s", a.last)
@@ -110,6 +112,15 @@ func (a *App) ClientCommand(c *cobra.Command, run func(ctx context.Context, serv
 		}
 		return run(ctx, service, args)
 	})
+}
+
+// CommandWith returns the running command with more flags, quoted for a shell.
+func (a *App) CommandWith(flags []string) string {
+	end := slices.Index(a.args, "--")
+	if end < 0 {
+		end = len(a.args)
+	}
+	return ShellWords(slices.Concat([]string{"entropy"}, a.args[:end], flags, a.args[end:]))
 }
 
 // groupOnly is the annotation of a command that does nothing without a subcommand.

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/spreadsheet"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
@@ -156,11 +157,12 @@ func (r row) check(header row) error {
 
 // readRows splits text into cells, and removes the spaces around those without quotes.
 func readRows(text string) (rows []row, err error) {
-	comma := separator(text)
+	comma, _ := spreadsheet.Separator(text, 2, "") // the second row reveals a title above the header
 	if m := separatorLine().FindStringSubmatch(text); m != nil {
 		comma, text = rune(m[1][0]), text[len(m[0])-1:] // the line feed stays, for the line numbers
 	}
-	in, lines := newReader(text, comma), strings.Split(text, "\n")
+	in, lines := csv.NewReader(strings.NewReader(text)), strings.Split(text, "\n")
+	in.Comma, in.FieldsPerRecord, in.TrimLeadingSpace = comma, -1, comma != '\t'
 	for len(rows) <= jobs.MaxArray+1 {
 		cells, err := in.Read()
 		if errors.Is(err, io.EOF) {
@@ -187,28 +189,4 @@ func readRows(text string) (rows []row, err error) {
 		}
 	}
 	return nil, tooMany("rows")
-}
-
-// separator returns the character that splits the first row into the most cells. If none splits it, the second row
-// decides, so that a title above the header is reported instead of becoming the name of a single column.
-func separator(text string) rune {
-	best, most := ',', []int{0, 0}
-	for _, comma := range ",;\t" {
-		in := newReader(strings.TrimLeft(text, " \n"), comma)
-		first, _ := in.Read() // readRows reports errors
-		second, _ := in.Read()
-		if widths := []int{len(first), len(second)}; slices.Compare(widths, most) > 0 {
-			best, most = comma, widths
-		}
-	}
-	if header, _, _ := strings.Cut(text, "\n"); most[0] <= 1 && strings.Contains(header, "|") {
-		return '|'
-	}
-	return best
-}
-
-func newReader(text string, comma rune) *csv.Reader {
-	in := csv.NewReader(strings.NewReader(text))
-	in.Comma, in.FieldsPerRecord, in.TrimLeadingSpace = comma, -1, comma != '\t'
-	return in
 }

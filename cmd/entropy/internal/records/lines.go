@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"errors"
 	"io"
-	"strings"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -19,8 +18,7 @@ type lines struct {
 	back []line
 	err  error // set when a line exceeds maxSkipped; stops all reading
 
-	fenced bool        // the text is wrapped in a Markdown code fence
-	quiet  func() bool // see Options.Quiet
+	quiet func() bool // see Options.Quiet
 }
 
 type line struct {
@@ -29,27 +27,8 @@ type line struct {
 	long bool // the line was truncated to MaxValue
 }
 
-func newLines(r io.Reader) *lines {
-	l := &lines{in: bufio.NewReaderSize(r, 64<<10), n: 1}
-	if first := l.peek(1); len(first) == 1 && strings.HasPrefix(first[0], fence) {
-		l.back, l.fenced = nil, true
-	}
-	return l
-}
-
-const fence = "```"
-
 // next returns the next line without its newline, or io.EOF.
 func (l *lines) next() (line, error) {
-	got, err := l.read()
-	if l.fenced && err == nil && strings.TrimSpace(got.text) == fence {
-		l.push(got)
-		return line{}, io.EOF
-	}
-	return got, err
-}
-
-func (l *lines) read() (line, error) {
 	if len(l.back) > 0 {
 		first := l.back[0]
 		l.back = l.back[1:]

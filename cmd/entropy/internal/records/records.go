@@ -4,6 +4,7 @@
 package records
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/json"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/internal/format/spreadsheet"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
@@ -60,7 +62,8 @@ type Options struct {
 
 // Reader reads records. Next returns io.EOF at the end.
 type Reader struct {
-	Format string // the given or detected format
+	Format   string // the given or detected format
+	Headless bool   // the file is a table without a header; its columns are column_1, column_2 and so on
 
 	about []string // notes on an unusual encoding or dialect
 	next  func() (Record, error)
@@ -72,14 +75,19 @@ func (r *Reader) Next() (Record, error) { return r.next() }
 // About describes anything unusual about the file's encoding or dialect, or returns "".
 func (r *Reader) About() string { return strings.Join(r.about, ", ") }
 
+func (r *Reader) note(applies bool, text string) {
+	if applies {
+		r.about = append(r.about, text)
+	}
+}
+
 // NewReader returns a Reader for the given input. It detects the format and encoding unless o specifies them.
 func NewReader(in io.Reader, o Options) (*Reader, error) {
 	text, err := textfile.NewReader(in, textfile.Options{Encoding: o.Encoding, AnyBytes: true})
 	if err != nil {
 		return nil, err
 	}
-	l := newLines(text)
-	l.quiet = o.Quiet
+	l := &lines{in: bufio.NewReaderSize(text, 64<<10), n: 1, quiet: o.Quiet}
 	r := &Reader{}
 	format, known := Formats[strings.ToLower(o.Format)]
 	if o.Format != "" && !known {
@@ -88,7 +96,7 @@ func NewReader(in io.Reader, o Options) (*Reader, error) {
 	if o.Separator == "tab" || o.Separator == `\t` {
 		o.Separator = "\t"
 	}
-	if len(o.Separator) > 1 {
+	if len(o.Separator) > 1 || strings.ContainsAny(o.Separator, "\"\r\n\x00\ufffd") {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "invalid separator %q", o.Separator).WithHint("use one ASCII character, or tab")
 	}
 	if o.Separator != "" && format == "" {
@@ -144,7 +152,8 @@ func guess(l *lines, name string) (string, error) {
 		return Syslog, nil
 	case named != "":
 		return named, nil
-	case len(sample) > 0 && findDialect(sample).width > 1:
+	}
+	if _, width := spreadsheet.Separator(strings.Join(sample, "\n"), len(sample), ""); width > 1 {
 		return CSV, nil
 	}
 	return "", entropy.Errorf(entropy.CodeInvalid, "cannot detect the format: the file begins with %.60q", first).WithHint("use --format csv, json, xes or syslog")

@@ -2,6 +2,7 @@ package records
 
 import (
 	"cmp"
+	"encoding/csv"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,290 +14,207 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/skim"
+	"github.com/entropy-fabric/entropy/internal/format/spreadsheet"
+	"github.com/entropy-fabric/entropy/internal/format/when"
 )
 
-// dialect describes a CSV variant.
-type dialect struct {
-	comma, quote, escape byte // if escape is 0, embedded quotes are doubled
-	width                int  // most common number of cells in a row
-	decimals             byte // ',' where numbers have a decimal comma
-	thousands            bool // numbers have commas as thousands separators
-}
+const (
+	maxRow     = 1000 // lines in one row, so that an unclosed quote cannot consume the file
+	maxTitles  = 20   // title rows before the header
+	sampleRows = 200  // lines that decide the separator and the notation of numbers
+)
 
-// maxRow limits the number of lines in one row, so that an unclosed quote cannot consume the file.
-const maxRow = 1000
-
-// row splits the row that starts at text[0] into cells. It also returns the number of lines consumed, or 0 if a quote
-// is not closed within text.
-func (d *dialect) row(text []string) (cells []string, took int) {
-	s, n, i := text[0], 1, 0
-	for {
-		start := i
-		for i < len(s) && s[i] == ' ' && d.comma != ' ' {
-			i++
-		}
-		if i == len(s) || s[i] != d.quote { // unquoted cell; any quotes are literal
-			end := strings.IndexByte(s[start:], d.comma)
-			if end < 0 {
-				return append(cells, s[start:]), n
-			}
-			cells, i = append(cells, s[start:start+end]), start+end+1
-			continue
-		}
-		var cell strings.Builder
-		for i++; ; i++ {
-			for i >= len(s) { // the cell continues on the next line
-				if n == len(text) {
-					return nil, 0
-				}
-				cell.WriteByte('\n')
-				s, i = text[n], 0
-				n++
-			}
-			c := s[i]
-			switch {
-			case d.escape != 0 && c == d.escape && i+1 < len(s):
-				i++
-				cell.WriteByte(s[i])
-				continue
-			case c != d.quote:
-				cell.WriteByte(c)
-				continue
-			case i+1 < len(s) && s[i+1] == d.quote:
-				i++
-				cell.WriteByte(c)
-				continue
-			}
-			rest := strings.TrimLeft(s[i+1:], " ")
-			if rest == "" || rest[0] == d.comma {
-				i = len(s) - len(rest)
-				break
-			}
-			cell.WriteByte(c) // an unescaped quote inside the cell
-		}
-		cells = append(cells, cell.String())
-		if i >= len(s) {
-			return cells, n
-		}
-		i++ // skip the separator
-	}
-}
-
-// plain splits a single line. If it has an unclosed quote, all quotes are literal.
-func (d *dialect) plain(s string) []string {
-	if cells, took := d.row([]string{s}); took == 1 {
-		return cells
-	}
-	return strings.Split(s, string(d.comma))
-}
-
-// findDialect returns the dialect that gives the most consistent row width and the most plausible cells.
-func findDialect(sample []string) dialect {
-	best, most := dialect{comma: ',', quote: '"', width: 1}, 0.0
-	all := strings.Join(sample, "\n")
-	quotes, escapes := []byte{'"'}, []byte{0}
-	if strings.Contains(all, `\"`) {
-		escapes = []byte{0, '\\'}
-	}
-	if !strings.Contains(all, `"`) && strings.Contains(all, "'") {
-		quotes = []byte{'"', '\''}
-	}
-	for _, comma := range []byte{',', ';', '\t', '|'} {
-		if strings.IndexByte(all, comma) < 0 {
-			continue
-		}
-		for _, quote := range quotes {
-			for _, escape := range escapes {
-				d := dialect{comma: comma, quote: quote, escape: escape}
-				if score := d.score(sample); score > most {
-					best, most = d, score
-				}
-			}
-		}
-	}
-	return best
-}
-
-// value matches a cell that contains no stray separators or quotes. Cells that do contain them suggest that the dialect
-// is wrong.
-var value = lazyregexp.New(`^[^;|\t"]*$`)
-
-// score rates how well d fits the sample, and sets d.width.
-func (d *dialect) score(sample []string) float64 {
-	widths := map[int]int{}
-	rows, clean, cells, header := 0, 0, 0, 0
-	for i := 0; i < len(sample); {
-		got, took := d.row(sample[i:min(len(sample), i+maxRow)])
-		if took == 0 {
-			got, took = d.plain(sample[i]), 1
-		}
-		i += took
-		if len(got) == 1 && strings.TrimSpace(got[0]) == "" {
-			continue
-		}
-		rows++
-		header = cmp.Or(header, len(got))
-		widths[len(got)]++
-		for _, c := range got {
-			cells++
-			if value().MatchString(c) {
-				clean++
-			}
-		}
-	}
-	for w, n := range widths {
-		if n > widths[d.width] || n == widths[d.width] && w > d.width {
-			d.width = w
-		}
-	}
-	if rows == 0 || d.width < 2 {
-		return 0
-	}
-	score := float64(widths[d.width]) / float64(rows) * float64(clean) / float64(cells) * (1 - 1/float64(d.width+1))
-	if header < 2 { // a separator missing from the header is probably data, as in "red;large"
-		score /= 10
-	}
-	return score
-}
-
-// table reads the rows of a table as objects.
+// table reads the rows of a table as objects. An event's ID is a hash of its object, so the same row must always give
+// the same bytes.
 type table struct {
-	dialect
-	lines *lines
-	names []string // column names; "" for an unnamed column
-	keys  []string // the names as JSON keys, including the colon
-	trim  bool     // a space follows each separator
-	buf   []byte
+	lines  *lines
+	comma  string
+	text   strings.Reader // the row that parser reads
+	parser *csv.Reader
+
+	names     []string // column names; "" for an unnamed column
+	keys      []string // the names as JSON keys, including the colon
+	trim      bool     // a space follows each separator
+	decimals  bool     // numbers have a decimal comma
+	thousands bool     // numbers have commas as thousands separators
+	buf       []byte
 }
 
-const maxTitles = 20 // limit on title rows before the header
-
-// csv detects a table's dialect and reads its header.
+// csv chooses a table's separator, unless sep is set, and reads its header.
 func (r *Reader) csv(l *lines, sep string) error {
-	t := &table{lines: l}
-	r.next = t.next
-	first := l.peek(1)
-	if len(first) == 1 && strings.HasPrefix(strings.ToLower(first[0]), "sep=") && len(first[0]) == 5 { // Excel's separator hint
-		sep = cmp.Or(sep, first[0][4:])
-		if _, err := l.next(); err != nil {
-			return err
-		}
+	if first := l.peek(1); len(first) == 1 && strings.HasPrefix(strings.ToLower(first[0]), "sep=") && len(first[0]) == 5 { // Excel's
+		sep, l.back = cmp.Or(sep, first[0][4:]), l.back[1:]
 	}
-	sample := l.peek(200)
-	t.dialect = findDialect(sample)
-	if sep != "" && t.comma != sep[0] {
-		t.dialect = dialect{comma: sep[0], quote: '"'}
-		t.score(sample)
-	}
-	if t.width > MaxColumns {
-		return entropy.Errorf(entropy.CodeTooLarge, "the table has %d columns, at most %d are allowed", t.width, MaxColumns).
-			WithHint("check the separator, or remove the columns that you do not need")
-	}
-	titles, err := t.header()
-	if err != nil || t.names == nil {
+	sample := l.peek(sampleRows)
+	comma, width := spreadsheet.Separator(strings.Join(sample, "\n"), sampleRows, sep)
+	t := &table{lines: l, comma: string(comma)}
+	t.parser = csv.NewReader(&t.text)
+	t.parser.Comma, t.parser.FieldsPerRecord, t.parser.LazyQuotes = comma, -1, true
+	if err := t.checkSample(sample, width); err != nil {
 		return err
 	}
+	titles, headless, err := t.header(width)
 	t.numbers(sample)
-	for _, s := range []struct {
-		is   bool
-		says string
-	}{
-		{t.comma != ',', "cells separated by " + cmp.Or(map[byte]string{';': "semicolons", '\t': "tabs", '|': "bars"}[t.comma], strconv.Quote(sep))},
-		{t.quote != '"', "quoted by '"}, {t.escape != 0, `quotes written as \"`},
-		{t.decimals == ',', "numbers with a decimal comma"}, {titles > 0, fmt.Sprintf("%d lines before the header skipped", titles)},
-	} {
-		if s.is {
-			r.about = append(r.about, s.says)
+	r.next, r.Headless = t.next, headless
+	r.note(comma != ',', "cells separated by "+cmp.Or(map[rune]string{';': "semicolons", '\t': "tabs", '|': "bars"}[comma], strconv.Quote(sep)))
+	r.note(t.decimals, "numbers with a decimal comma")
+	r.note(titles > 0, fmt.Sprintf("%d lines before the header skipped", titles))
+	r.note(headless, "no header")
+	return err
+}
+
+// Quoting that is not that of RFC 4180. The parser would return wrong cells without an error.
+var (
+	backslashQuote = lazyregexp.New(`(^|[,;|\t])"[^"]*\\"[^",;|\t]`)
+	singleQuotes   = lazyregexp.New(`(^|[,;|\t] *)'[^']*[,;|\t][^']*'([,;|\t]|$)`)
+)
+
+// checkSample refuses a table that would be misread.
+func (t *table) checkSample(sample []string, width int) error {
+	if width > MaxColumns {
+		return entropy.Errorf(entropy.CodeTooLarge, "the table has %d columns, at most %d are allowed", width, MaxColumns).
+			WithHint("check the separator, or remove the columns that you do not need")
+	}
+	for i, s := range sample {
+		switch {
+		case i == 0 && strings.Contains(s, "\x00"):
+			return entropy.Errorf(entropy.CodeInvalid, "line 1 has zero bytes").WithHint("if the file is UTF-16, pass --encoding utf-16le or utf-16be")
+		case len(sample) == 1 && strings.Contains(strings.TrimSpace(s), "\r"):
+			return entropy.Errorf(entropy.CodeInvalid, "its lines end with carriage returns").WithHint(`convert them with: tr '\r' '\n' < FILE`)
+		case backslashQuote().MatchString(s), singleQuotes().MatchString(s) && len(t.plain(s)) > len(t.plain(sample[0])) && !strings.Contains(s, `"`):
+			return entropy.Errorf(entropy.CodeInvalid, "line %d is not quoted like standard CSV", t.lines.back[i].n).
+				WithHint(`export the table with double quotes around cells, and with "" for a quote inside one`)
 		}
 	}
 	return nil
 }
 
-// header reads the column names. It skips any title rows above them, which it recognizes by their mostly empty cells,
-// and returns the number of rows skipped.
-func (t *table) header() (titles int, err error) {
+// split returns the cells of a row, or nil if it ends inside quotes. Unquoted cells keep their spaces.
+func (t *table) split(text string) []string {
+	t.text.Reset(text + t.comma) // an empty last cell shows that all quotes are closed
+	t.parser.TrimLeadingSpace = strings.TrimSpace(t.comma) != "" && strings.Contains(text, ` "`)
+	cells, err := t.parser.Read()
+	if err != nil || cells[len(cells)-1] != "" {
+		return nil
+	}
+	cells = cells[:len(cells)-1]
+	if t.parser.TrimLeadingSpace {
+		lines := strings.Split(text+t.comma, "\n")
+		first, _ := t.parser.FieldPos(0)
+		for i := range cells {
+			if n, column := t.parser.FieldPos(i); lines[n-first][column-1] != '"' {
+				before := lines[n-first][:column-1]
+				cells[i] = before[strings.LastIndex(before, t.comma)+1:] + cells[i]
+			}
+		}
+	}
+	return cells
+}
+
+// plain splits a single line. If it has an unclosed quote, all quotes are literal.
+func (t *table) plain(s string) []string {
+	if cells := t.split(s); cells != nil {
+		return cells
+	}
+	return strings.Split(s, t.comma)
+}
+
+var digitsOfDate = lazyregexp.New(`^\s*\d{1,4}[-/]\d\d?[-/]\d\d`)
+
+// LooksLikeTime reports whether a cell holds a time, even an ambiguous one.
+func LooksLikeTime(cell string) bool {
+	_, err := new(when.Style).Parse(cell)
+	return err == nil || digitsOfDate().MatchString(cell)
+}
+
+// header reads the column names, after any title rows, which it recognizes by their mostly empty cells. If the first
+// row has a time where the next has one, the table has no header, and its columns are numbered.
+func (t *table) header(width int) (titles int, headless bool, err error) {
 	for ; ; titles++ {
 		at, cells, err := t.read()
-		if errors.Is(err, io.EOF) {
-			return 0, nil // empty file
+		switch {
+		case errors.Is(err, io.EOF):
+			return 0, false, nil
+		case at.long:
+			return 0, false, entropy.Errorf(entropy.CodeTooLarge, "line %d has more than %d bytes", at.n, MaxValue).WithHint("check that the file is a table")
+		case err != nil:
+			return 0, false, err
 		}
-		if at.long {
-			return 0, entropy.Errorf(entropy.CodeTooLarge, "line %d has more than %d bytes", at.n, MaxValue).WithHint("check that the file is a table")
+		below := cells
+		if next := t.lines.peek(1); len(next) > 0 && !isBlank(next[0]) {
+			below = t.plain(next[0])
 		}
-		if err != nil {
-			return 0, err
+		for i := range min(len(cells), len(below)) {
+			headless = headless || len(cells) >= width && LooksLikeTime(cells[i]) && LooksLikeTime(below[i])
 		}
-		filled := 0
-		for _, c := range cells {
-			if strings.TrimSpace(c) != "" {
-				filled++
+		filled := len(slices.DeleteFunc(slices.Clone(cells), isBlank))
+		if headless = headless && (filled > 1 || width == 1); headless {
+			t.lines.push(at)
+			for i := range cells {
+				cells[i] = numbered(i)
 			}
-		}
-		if (5*filled < 2*t.width || filled == 1 && t.width > 1) && titles < maxTitles {
+		} else if (5*filled < 2*width || filled == 1 && width > 1) && titles < maxTitles {
 			continue
 		}
-		seen := make(map[string]bool, len(cells))
-		for i, name := range cells {
-			name = strings.TrimSpace(name)
-			for n := 2; name != "" && seen[name]; n++ { // number duplicates: note, note_2
-				name = strings.TrimSpace(cells[i]) + "_" + strconv.Itoa(n)
-			}
-			seen[name] = true
-			t.names = append(t.names, name)
-			key := name
-			if key == "" {
-				key = "column_" + strconv.Itoa(i+1)
-			}
-			b, err := json.Marshal(key)
-			if err != nil {
-				return 0, err
-			}
-			t.keys = append(t.keys, string(b)+":")
-		}
-		return titles, nil
+		t.setNames(cells)
+		return titles, headless, nil
 	}
 }
 
-// read returns the first line and the cells of the next row. If a multi-line row has the wrong number of cells, read
+func isBlank(s string) bool { return strings.TrimSpace(s) == "" }
+
+// numbered returns the name of a column that has none.
+func numbered(i int) string { return "column_" + strconv.Itoa(i+1) }
+
+func (t *table) setNames(cells []string) {
+	seen := make(map[string]bool, len(cells))
+	for i, name := range cells {
+		name = strings.TrimSpace(name)
+		for n := 2; name != "" && seen[name]; n++ { // number duplicates: note, note_2
+			name = strings.TrimSpace(cells[i]) + "_" + strconv.Itoa(n)
+		}
+		seen[name] = true
+		t.names, t.keys = append(t.names, name), append(t.keys, string(skim.AppendString(nil, cmp.Or(name, numbered(i))))+":")
+	}
+}
+
+var spaceAfterQuote = lazyregexp.New(`" +([,;|\t]|$)`)
+
+// read returns the text and the cells of the next row. If a row of several lines has the wrong number of cells, read
 // assumes a stray quote and uses only its first line.
 func (t *table) read() (at line, cells []string, err error) {
-	for {
-		if at, err = t.lines.next(); err != nil {
-			return at, nil, err
-		}
-		if at.long || strings.TrimSpace(at.text) != "" {
-			break
-		}
+	for err == nil && !at.long && isBlank(at.text) {
+		at, err = t.lines.next()
 	}
-	if at.long {
-		return at, nil, nil
+	if err != nil || at.long {
+		return at, nil, err
 	}
-	if cells, took := t.row([]string{at.text}); took == 1 {
+	if cells = t.split(at.text); cells == nil {
+		cells = t.split(spaceAfterQuote().ReplaceAllString(at.text, `"$1`))
+	}
+	if cells != nil {
 		return at, cells, nil
 	}
-	more, text := []line(nil), []string{at.text}
-	for size := len(at.text); len(text) < maxRow && size < MaxValue; {
+	var more []line
+	alone, text := t.plain(at.text), []byte(at.text)
+	for len(more) < maxRow-1 && len(text) < MaxValue {
 		next, err := t.lines.next()
-		if err != nil || next.long {
-			if err == nil {
-				t.lines.push(next)
-			}
-			break // the next read reports any error
+		if err != nil {
+			break // the next read reports it
 		}
-		more, text = append(more, next), append(text, next.text)
-		size += len(next.text)
-		if strings.IndexByte(next.text, t.quote) < 0 {
+		if more, text = append(more, next), append(append(text, '\n'), next.text...); next.long || !strings.Contains(next.text, `"`) {
 			continue
 		}
-		if cells, took := t.row(text); took > 0 {
-			if t.names != nil && len(cells) != len(t.names) && len(t.plain(at.text)) == len(t.names) {
+		if cells = t.split(string(text)); cells != nil {
+			if t.names != nil && len(cells) != len(t.names) && len(alone) == len(t.names) {
 				break
 			}
-			return at, cells, nil
+			return line{text: string(text), n: at.n}, cells, nil
 		}
 	}
 	t.lines.push(more...)
-	return at, t.plain(at.text), nil
+	return at, alone, nil
 }
 
 func (t *table) next() (Record, error) {
@@ -307,10 +225,10 @@ func (t *table) next() (Record, error) {
 			return Record{}, err
 		case at.long:
 			return tooLong(at.n, []byte(at.text), "the line"), nil
-		case !slices.ContainsFunc(cells, func(c string) bool { return strings.TrimSpace(c) != "" }):
+		case !slices.ContainsFunc(cells, func(c string) bool { return !isBlank(c) }):
 			continue // spreadsheets write empty rows
 		}
-		for len(cells) > len(t.names) && strings.TrimSpace(cells[len(cells)-1]) == "" {
+		for len(cells) > len(t.names) && isBlank(cells[len(cells)-1]) {
 			cells = cells[:len(cells)-1]
 		}
 		for len(cells) < len(t.names) && t.names[len(cells)] == "" {
@@ -319,10 +237,8 @@ func (t *table) next() (Record, error) {
 		if len(cells) != len(t.names) {
 			return broken(at.n, []byte(at.text), "the row has %d cells, but the header has %d columns", len(cells), len(t.names)), nil
 		}
-		for _, c := range cells {
-			if !utf8.ValidString(c) {
-				return notUTF8(at.n, []byte(at.text)), nil
-			}
+		if !utf8.ValidString(at.text) {
+			return notUTF8(at.n, []byte(at.text)), nil
 		}
 		return Record{Line: at.n, Data: t.object(cells)}, nil
 	}
@@ -332,7 +248,7 @@ func (t *table) next() (Record, error) {
 func (t *table) object(cells []string) json.RawMessage {
 	b := append(t.buf[:0], '{')
 	for i, c := range cells {
-		if t.names[i] == "" && strings.TrimSpace(c) == "" {
+		if t.names[i] == "" && isBlank(c) {
 			continue // skip empty cells of unnamed columns
 		}
 		if len(b) > 1 {
@@ -354,17 +270,13 @@ func (t *table) append(b []byte, cell string) []byte {
 		return append(b, "null"...)
 	}
 	if c := cell[len(cell)-1]; c >= '0' && c <= '9' && len(cell) < 64 {
-		plain := cell
-		if t.decimals == ',' || t.thousands {
-			plain = t.plainNumber(cell)
-		}
+		plain := t.plainNumber(cell)
 		x, err := strconv.ParseFloat(plain, 64)
 		if err == nil && (strconv.FormatFloat(x, 'f', -1, 64) == plain || strings.Contains(plain, ".") && json.Valid([]byte(plain))) {
 			return append(b, plain...)
 		}
 	}
-	text, _ := json.Marshal(cell) // a string can always be encoded
-	return append(b, text...)
+	return skim.AppendString(b, cell)
 }
 
 // Locale-specific number formats.
@@ -390,20 +302,17 @@ func (t *table) numbers(sample []string) {
 					spaces++
 				}
 			}
-			comma = comma || t.comma != ',' && decimalComma().MatchString(c)
+			comma = comma || t.comma != "," && decimalComma().MatchString(c)
 			point = point || decimalPoint().MatchString(c) && !grouped().MatchString(c)
-			t.thousands = t.thousands || t.comma == ',' && bothMarks().MatchString(c)
+			t.thousands = t.thousands || t.comma == "," && bothMarks().MatchString(c)
 		}
 	}
-	if comma && !point {
-		t.decimals = ','
-	}
-	t.trim = 2*spaces > cells
+	t.decimals, t.trim = comma && !point, 2*spaces > cells
 }
 
 func (t *table) plainNumber(cell string) string {
 	switch {
-	case t.decimals == ',' && (decimalComma().MatchString(cell) || grouped().MatchString(cell)):
+	case t.decimals && (decimalComma().MatchString(cell) || grouped().MatchString(cell)):
 		return notInNumber.Replace(cell)
 	case t.thousands && commaGroups().MatchString(cell):
 		return strings.ReplaceAll(cell, ",", "")
