@@ -152,7 +152,7 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 	class, _ := entropy.SplitEntity(o.Entity)
 	own := a.seriesFor(seriesID{entity: o.Entity, step: o.Step})
 	if own.above != nil && own.above.place != nil {
-		a.series.Touch(own.above.place)
+		a.series.Get(*own.above.place)
 	} else {
 		own.above = a.seriesFor(seriesID{class, o.Step, true})
 	}
@@ -208,7 +208,8 @@ func (a *Analyzer) seriesFor(id seriesID) *series {
 		if s = (&series{seriesID: id, label: id.entity}); id.kind {
 			s.peers, s.label = new(baseline.Baseline), id.entity+":*"
 		}
-		s.place = a.series.Put(id, s)
+		s.place = new(id)
+		a.series.Put(id, s)
 	}
 	return s
 }

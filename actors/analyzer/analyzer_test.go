@@ -358,6 +358,15 @@ func TestFromEvent(t *testing.T) {
 	}
 }
 
+func TestQuotedMeasurements(t *testing.T) {
+	for text, want := range map[string]float64{`"1.5"`: 1.5, `"  2e3 "`: 2000, `"NaN"`: 0, `"Inf"`: 0, `"0x10"`: 0, `""`: 0, `"n/a"`: 0} {
+		o, _ := FromEvent(&entropy.Event{Type: "run", EntityID: "job:1", Attrs: fmt.Appendf(nil, `{"latency_sec":%s,"value":%[1]s}`, text)})
+		if o.Value != want || o.Latency.Seconds() != want || o.Valued != (want > 0) || o.Timed != (want > 0) {
+			t.Errorf("%s: %+v", text, o)
+		}
+	}
+}
+
 // proves E-2: processing one event takes microseconds. The benchmark prints the exact time.
 func BenchmarkObserve(b *testing.B) {
 	a, r := New(Config{}), stat.NewRand(7)

@@ -78,7 +78,7 @@ func (a *Analyzer) checkGoal(first *series, c *openCase, at time.Time) {
 	}
 	g := first.goal
 	if s := g.step; s != nil && s.place != nil {
-		if a.series.Touch(s.place); s.members == nil {
+		if a.series.Get(*s.place); s.members == nil {
 			s.members = new(streak)
 		}
 		if slices.Contains(c.steps, s.step) {

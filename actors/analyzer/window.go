@@ -7,7 +7,6 @@ import (
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
 	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
-	"github.com/entropy-fabric/entropy/actors/analyzer/internal/lru"
 	"github.com/entropy-fabric/entropy/actors/analyzer/sketch"
 )
 
@@ -15,9 +14,9 @@ import (
 type series struct {
 	seriesID
 
-	place *lru.Entry[seriesID, *series] // entry in Analyzer.series; nil once evicted
-	label string                        // the entity that it is reported as
-	above *series                       // cached kind-wide series
+	place *seriesID // key in Analyzer.series; nil once evicted
+	label string    // the entity that it is reported as
+	above *series   // cached kind-wide series
 
 	base    baseline.Baseline
 	peers   *baseline.Baseline // kind-wide series only: the baseline for its windows, which take one duration per entity

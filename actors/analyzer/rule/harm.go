@@ -230,7 +230,8 @@ func (e *Engine) judgeAct(a *act, t time.Time) Order {
 		at.Before, at.After = change(tr)
 	}
 	at.Before = max(at.Before, s.Bits) // count the triggering deviation in at.Before, whatever its timestamp
-	for entity, tr := range e.trails.OldestFirst() {
+	for _, entity := range e.trails.Keys() {
+		tr, _ := e.trails.Peek(entity)
 		treated := slices.ContainsFunc(e.touched["e:"+entity], func(b *act) bool {
 			return b.own() && b.since.Before(t) && (b.ended.IsZero() || b.ended.After(a.since.Add(-e.set.Judge)))
 		})

@@ -238,7 +238,7 @@ func (e *Engine) Refused(id, why string, t time.Time) []Order {
 // longer be appropriate.
 func (e *Engine) Unasked(t time.Time) (orders []Order) {
 	var old []*entropy.Suggestion
-	for _, s := range e.suggestions.OldestFirst() {
+	for _, s := range e.suggestions.Values() {
 		if a, ok := e.acts.Peek(s.ActionID); !ok || a.asked || s.State != analysis.SuggestionRequested {
 			continue
 		}

@@ -1,6 +1,10 @@
 package stat
 
-import "math"
+import (
+	"math"
+
+	"gonum.org/v1/gonum/mathext"
+)
 
 // Grassberger returns the entropy in bits by Grassberger's estimator of 2003
 // (arXiv physics/0307138): H = ln N - (1/N) sum n_i G(n_i), with
@@ -41,7 +45,7 @@ func computeG(n float64) float64 {
 	if int64(math.Round(n))%2 != 0 {
 		sign = -1
 	}
-	return Digamma(n) + sign/2*(Digamma((n+1)/2)-Digamma(n/2))
+	return mathext.Digamma(n) + sign/2*(mathext.Digamma((n+1)/2)-mathext.Digamma(n/2))
 }
 
 // EntropyVariance returns the variance of the plug-in entropy, in bits squared: (sum p log2^2 p - H^2) / n

@@ -85,9 +85,6 @@ func TestTails(t *testing.T) {
 	near(t, "chi-square 1", ChiSquareTail(3.841458820694124, 1), 0.05, 1e-10)
 	near(t, "chi-square 10", ChiSquareTail(18.307038053275146, 10), 0.05, 1e-10)
 	near(t, "chi-square 2, far", ChiSquareTail(80, 2)/math.Exp(-40), 1, 1e-9)
-	near(t, "digamma 1", Digamma(1), -0.5772156649015329, 1e-12)
-	near(t, "digamma 1/2", Digamma(0.5), -1.9635100260214235, 1e-12)
-	near(t, "digamma 10", Digamma(10), 2.251752589066721, 1e-12)
 }
 
 // proves E-4: the binomial tail equals the sum of its terms.

@@ -42,6 +42,7 @@ var owners = map[string][]string{
 	"github.com/spf13":                    {"cmd"},
 	"github.com/creack/pty":               {"internal/host/terminal"},
 	"golang.org/x/term":                   {"internal/host/terminal"},
+	"gonum.org/v1/gonum":                  {"actors/analyzer/stat"},
 	"github.com/expr-lang/expr":           {"actors/analyzer/rule"},
 }
 

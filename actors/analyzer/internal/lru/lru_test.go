@@ -21,7 +21,7 @@ func TestOrderAndEviction(t *testing.T) {
 	var evicted []int
 	m := lru.New[string](3, func(v int) { evicted = append(evicted, v) })
 	m.Put("a", 1)
-	b := m.Put("b", 2)
+	m.Put("b", 2)
 	m.Put("c", 3)
 	for _, step := range []struct {
 		name string
@@ -32,14 +32,14 @@ func TestOrderAndEviction(t *testing.T) {
 		{"Get is a use", func() { m.Get("a") }, "bca"},
 		{"Get of the newest", func() { m.Get("a") }, "bca"},
 		{"Get of a missing key", func() { m.Get("x") }, "bca"},
-		{"Touch is a use", func() { m.Touch(b) }, "cab"},
+		{"Get of the oldest", func() { m.Get("b") }, "cab"},
 		{"Put of a known key evicts nothing", func() { m.Put("a", 4) }, "cba"},
 		{"Put of a new key evicts the oldest", func() { m.Put("d", 5) }, "bad"},
 		{"Remove", func() { m.Remove("b") }, "ad"},
 		{"Remove of a missing key", func() { m.Remove("b") }, "ad"},
 	} {
 		step.do()
-		if got := keys(m.OldestFirst()); got != step.want || m.Len() != len(step.want) {
+		if got := strings.Join(m.Keys(), ""); got != step.want || m.Len() != len(step.want) {
 			t.Fatalf("%s: keys = %q, Len = %d; want %q", step.name, got, m.Len(), step.want)
 		}
 	}
