@@ -43,8 +43,7 @@ func (s *Style) Problems() error {
 	if _, ok := units[s.Unit]; s.Unit != "" && !ok {
 		return fmt.Errorf("unit is %.20q; it must be s, ms, us, ns, days or excel", s.Unit)
 	}
-	_, err := layout(s.Format)
-	return err
+	return checkFormat(s.Format)
 }
 
 func (s *Style) zone() *time.Location {

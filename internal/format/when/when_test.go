@@ -1,6 +1,7 @@
 package when_test
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -45,6 +46,7 @@ func TestSpellings(t *testing.T) {
 		{when.Style{Unit: when.Excel, Zone: berlin}, "46022.586875", at.Add(-time.Hour)},
 		{when.Style{Unit: when.Excel}, "46022.586875", at}, {when.Style{Unit: when.Days}, "20453", at.Truncate(24 * time.Hour)}, {when.Style{Unit: when.Seconds}, "0", time.Unix(0, 0)},
 		{when.Style{Unit: when.Millis}, "1767189906000", at}, {when.Style{Format: "%d/%m/%y %H:%M:%S.%f"}, "31/12/25 14:05:06.25", at.Add(250 * time.Millisecond)},
+		{when.Style{Format: "%F %H:%M:%S.%f"}, "2025-12-31 14:05:06.000000001", at.Add(1)},
 		{when.Style{Format: "%Y%j"}, "2025365", at.Truncate(24 * time.Hour)},
 	} {
 		if got, err := c.style.Parse(c.text); err != nil || !got.Equal(c.want) || c.style.Problems() != nil {
@@ -111,18 +113,35 @@ func TestFormats(t *testing.T) {
 	berlin, _ := time.LoadLocation("Europe/Berlin")
 	for _, c := range []struct{ format, text, want string }{
 		{"%F %R %Z", "2026-05-03 14:00 CEST", "12:00"}, {"%F %R %Z", "2026-05-03 14:00 UTC", "14:00"}, {"%F %R %Z", "2026-05-03 14:00 GMT", "14:00"},
-		{"%F %R %Z", "2026-05-03 14:00 EST", "unknown"}, {"%F %R %Z", "2026-05-03 14:00 +03", "unknown"}, {"%F %R %Z", "2026-05-03 14:00 GMT+3", "unknown"},
+		{"%F %R %Z", "2026-05-03 14:00 EST", "unknown"}, {"%F %R %Z", "2026-05-03 14:00 +03", "unknown"}, {"%F %R %Z", "2026-05-03 14:00 GMT+3", "does not match"},
 		{"%F %R%z", "2026-05-03 14:00+03:00", "11:00"}, {"%F %R%z", "2026-05-03 14:00+0300", "11:00"}, {"%F %R%z", "2026-05-03 14:00+03", "11:00"},
 		{"%F %R%z", "2026-05-03 14:00Z", "14:00"}, {"%F %R %z %Z", "2026-05-03 14:00 -0500 EST", "19:00"},
 		{"%FT%TZ", "2026-05-03T14:00:00Z", "14:00"}, {"%F %R UTC", "2026-05-03 14:00 UTC", "14:00"},
 		{"%F %I:%M %p", "2026-05-03 02:00 pm", "12:00"}, {"%Y_%m_%d_%H", "2026_05_03_14", "12:00"},
-		{"%d/%M/%Y", "03/05/2026", "confuses"}, {"%F %H:%m", "2026-05-03 14:01", "confuses"}, {"%s", "1", "one of %AB"},
+		{"%d/%M/%Y", "03/05/2026", "confuses"}, {"%F %H:%m", "2026-05-03 14:01", "confuses"}, {"%Q", "1", "unknown directive"},
+		{"%s", "1777816800", "14:00"}, {"%b %d %Y %R", "May  3 2026 14:00", "12:00"}, {"%d.%m.%Y %T", "3.5.2026 14:00:00,123456789", "12:00"},
+		{"%F", "2026-04-31", "does not match"}, {"%d %b %Y", "29 Feb 2026", "does not match"},
 	} {
 		style := when.Style{Format: c.format, Zone: berlin}
 		got, err := style.Parse(c.text)
+		err = cmp.Or(style.Problems(), err)
 		if wantsTime := strings.Contains(c.want, ":"); wantsTime && got.Format("2006-01-02 15:04") != "2026-05-03 "+c.want ||
 			!wantsTime && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%+v: got %v, %v", c, got, err)
+		}
+	}
+}
+
+func TestLength(t *testing.T) {
+	for _, c := range []struct {
+		text, unit string
+		want       time.Duration // 0 for an error
+	}{
+		{"  1.5", "m", 90 * time.Second}, {"250", "us", 250 * time.Microsecond}, {"1-02:03:04", "clock", 26*time.Hour + 184*time.Second},
+		{"00:00:01.5", "clock", 1500 * time.Millisecond}, {"12", "clock", 0}, {"00:00:01", "s", 0}, {"NaN", "s", 0}, {"1e30", "h", 0},
+	} {
+		if got, err := when.Length(c.text, c.unit); got != c.want || (err != nil) != (c.want == 0) {
+			t.Errorf("%+v: %v, %v", c, got, err)
 		}
 	}
 }
