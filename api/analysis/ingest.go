@@ -117,7 +117,7 @@ type IngestRequest struct {
 	// DryRun reports how the control plane's rules read the items, and stores nothing. It does not detect duplicates.
 	DryRun bool `json:"dry_run,omitempty"`
 
-	Items []json.RawMessage `json:"items" check:"later"`
+	Items []json.RawMessage `json:"items"`
 	File  string            `json:"file,omitempty"`  // name of the source file
 	Lines []int             `json:"lines,omitempty"` // line on which each item starts
 	// Equal is the number of identical items before each item in the whole file. If it is empty, identical items are

@@ -116,7 +116,6 @@ func BenchmarkDecode(b *testing.B) {
 	for name, decode := range map[string]func(v *jobs.CompleteRequest) error{
 		"encoding/json": func(v *jobs.CompleteRequest) error { return json.Unmarshal(body, v) },
 		"strict":        func(v *jobs.CompleteRequest) error { return api.DecodeJSON(body, v) },
-		"scan only":     func(v *jobs.CompleteRequest) error { return api.Scan(body, v) },
 	} {
 		b.Run(name, func(b *testing.B) {
 			b.SetBytes(int64(len(body)))

@@ -2,14 +2,11 @@ package api
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"mime"
 	"net/http"
 	"os"
-	"reflect"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -46,9 +43,6 @@ func readWith(decode func([]byte, any) error, w *response, r *http.Request, limi
 	defer putBuffer(buf)
 	if err := readBody(w, r, limit, buf); err != nil {
 		return err
-	}
-	if batch, ok := v.(*analysis.IngestRequest); ok && skimIngest(buf.Bytes(), batch) {
-		return nil
 	}
 	if err := decode(buf.Bytes(), v); err != nil {
 		return err
@@ -144,55 +138,19 @@ func bodyError(err error, limit int64) error {
 
 // decodeJSON decodes b into v, strictly.
 func decodeJSON(b []byte, v any) error {
-	err := strictjson.Scan(b, v, false)
+	var err error
+	switch v := v.(type) {
+	case *analysis.IngestRequest:
+		err = decodeIngest(b, v)
+	case *jobs.CompleteRequest, *jobs.LoanRequest, *jobs.NamedMessage:
+		if err = strictjson.Check(b); err == nil && !fastjson.TryUnmarshal(b, v) {
+			err = strictjson.Unmarshal(b, v)
+		}
+	default:
+		err = strictjson.Unmarshal(b, v)
+	}
 	if err == nil {
-		unmarshal := json.Unmarshal
-		switch v.(type) {
-		case *jobs.CompleteRequest, *jobs.LoanRequest, *jobs.NamedMessage:
-			unmarshal = fastjson.Unmarshal
-		}
-		err = unmarshal(b, v)
-		if err == nil {
-			return nil
-		}
-		if better := strictjson.Scan(b, v, true); better != nil {
-			err = better
-		}
+		return nil
 	}
-	return entropy.Errorf(entropy.CodeInvalid, "the request is not valid: %s", explain(err)).
-		WithHint("see GET /v1/openapi.yaml for the fields and their types")
-}
-
-// explain formats an encoding/json error like a [strictjson.Fault].
-func explain(err error) string {
-	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		f := strictjson.Fault{Path: e.Field, Offset: int(e.Offset), What: fmt.Sprintf("a %s does not fit %s", e.Value, kindName(e.Type))}
-		return f.Error()
-	}
-	if e, ok := errors.AsType[*json.SyntaxError](err); ok {
-		f := strictjson.Fault{Offset: int(e.Offset), What: e.Error()}
-		return f.Error()
-	}
-	return err.Error()
-}
-
-// kindName describes a Go type in JSON terms.
-func kindName(t reflect.Type) string {
-	switch t.Kind() {
-	case reflect.Int, reflect.Int64:
-		return "a whole number of 64 bits"
-	case reflect.Uint64:
-		return "a whole number that is not negative"
-	case reflect.Uint32:
-		return "a whole number from 0 to 4294967295"
-	case reflect.Slice, reflect.Array:
-		return "a list"
-	case reflect.Map, reflect.Struct:
-		return "an object"
-	case reflect.String:
-		return "a string"
-	case reflect.Bool:
-		return "true or false"
-	}
-	return t.String()
+	return entropy.Errorf(entropy.CodeInvalid, "the request is not valid: %v", err).WithHint("see GET /v1/openapi.yaml for the fields and their types")
 }

@@ -5,7 +5,6 @@ import (
 
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cluster/internal/guesses"
-	"github.com/entropy-fabric/entropy/internal/format/strictjson"
 )
 
 // Route is a row of the route table, for tests.
@@ -27,9 +26,6 @@ func (s *Server) Routes() []Route {
 
 // DecodeJSON exposes decodeJSON to tests.
 func DecodeJSON(b []byte, v any) error { return decodeJSON(b, v) }
-
-// Scan checks b against the type of v.
-func Scan(b []byte, v any) error { return strictjson.Scan(b, v, false) }
 
 // Take creates a token-bucket rate limiter, and returns the function that takes one token for an address.
 func Take(burst int, refill time.Duration, now func() time.Time) func(address string) bool {

@@ -58,7 +58,7 @@ func TestEveryRequestTypePasses(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := api.Scan(b, v); err != nil {
+		if err := api.DecodeJSON(b, reflect.New(reflect.TypeOf(v).Elem()).Interface()); err != nil {
 			t.Errorf("%T: %v in %s", v, err, b)
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"fmt"
+	"encoding/json/jsontext"
 	"net/http"
 	"strconv"
 	"time"
@@ -12,7 +12,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/analysis"
-	"github.com/entropy-fabric/entropy/internal/format/skim"
 	"github.com/entropy-fabric/entropy/internal/format/strictjson"
 )
 
@@ -42,29 +41,35 @@ func (s *Server) postIngest(w *response, r *http.Request) error {
 	return answer(w, http.StatusOK, analysis.IngestReply{Results: results})
 }
 
-// skimIngest is a fast path for decodeJSON that does not pass the items through encoding/json. If it cannot
-// handle the text, it leaves r unchanged and returns false, and the caller must use decodeJSON.
-func skimIngest(text []byte, r *analysis.IngestRequest) bool {
-	var read analysis.IngestRequest
-	items := []json.RawMessage{}
-	rest := []byte{'{'} // the request without its items
-	found := false
-	if !utf8.Valid(text) || !skim.Object(text, func(name, value []byte) bool {
-		if string(name) == "items" {
-			found = skim.List(bytes.Clone(value), func(item []byte) { items = append(items, item) })
-			value = []byte("[]")
+// decodeIngest decodes a request strictly, except for its items. Those are checked later, so that a bad one does not
+// fail the others.
+func decodeIngest(text []byte, r *analysis.IngestRequest) error {
+	var items []json.RawMessage
+	valid := utf8.Valid(text)
+	rest := bytes.Clone(text) // with spaces in place of the items, so that errors have the right offsets
+	d := jsontext.NewDecoder(bytes.NewBuffer(text), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	for _, err := d.ReadToken(); err == nil && valid && d.PeekKind() == '"'; {
+		if name, _ := d.ReadToken(); name.String() != "items" || d.PeekKind() != '[' {
+			err = d.SkipValue()
+			continue
 		}
-		rest = fmt.Appendf(rest, `"%s":%s,`, name, value)
-		return true
-	}) || !found {
-		return false
+		_, err = d.ReadToken()
+		from := d.InputOffset()
+		for err == nil && d.PeekKind() != ']' {
+			var item jsontext.Value
+			item, err = d.ReadValue()
+			items = append(items, bytes.Clone(item))
+		}
+		if err == nil {
+			copy(rest[from:], bytes.Repeat([]byte(" "), int(d.InputOffset()-from)))
+			_, err = d.ReadToken()
+		}
 	}
-	if rest[len(rest)-1] = '}'; strictjson.Scan(rest, &read, false) != nil || json.Unmarshal(rest, &read) != nil {
-		return false
+	err := strictjson.Unmarshal(rest, r) // it also reports the errors of d
+	if len(items) > 0 {
+		r.Items = items
 	}
-	read.Items = items
-	*r = read
-	return true
+	return err
 }
 
 func (s *Server) getLedger(w *response, r *http.Request) error {

@@ -167,9 +167,6 @@ func decode(item []byte) (map[string]any, error) {
 		return nil, fmt.Errorf("it has %d bytes, at most %d are allowed", len(item), analysis.MaxObservation)
 	}
 	if err := strictjson.Check(item); err != nil {
-		if f, ok := errors.AsType[*strictjson.Fault](err); ok && f.Path == "" {
-			err = errors.New(f.What)
-		}
 		return nil, fmt.Errorf("it is not a JSON object: %w", err)
 	}
 	doc, err := decodeDocument(item)

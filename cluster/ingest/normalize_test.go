@@ -124,7 +124,7 @@ func TestNotUnderstood(t *testing.T) {
 			strings.SplitN(edit, "=>", 2)[0], strings.SplitN(edit, "=>", 2)[1], 1)
 	}
 	for in, want := range map[string]string{
-		``: "not a JSON object", `[1]`: "not a JSON object", `null`: "null", `{"a":1} {"b":2}`: "data after the end",
+		``: "not a JSON object", `[1]`: "not a JSON object", `null`: "null", `{"a":1} {"b":2}`: "after top-level value",
 		`{"a":1}`: "no rule matches", env(`"k:1"=>"k"`): "KIND:ID", env(`"2025-08-10T16:42:00Z"=>"soon"`): "not a time in a known format",
 		env(`"ts":"2025-08-10T16:42:00Z",=>`): "ts is missing", env(`"x"=>"entropy"`): "own events cannot be imported", env(`"attrs":{}=>"attrs":[]`): "attrs is not an object",
 		env(`"tags":{}=>"tags":{"a":"` + strings.Repeat("x", 300) + `"}`): "the tag", env(`"tags":{}=>"id":"../x"`): "id",

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"reflect"
 	"strconv"
 	"sync"
@@ -18,13 +19,23 @@ var readers sync.Map // by reflect.Type
 
 // Unmarshal is like json.Unmarshal, but pointer must point to a zero value.
 func Unmarshal(b []byte, pointer any) error {
-	v := reflect.ValueOf(pointer).Elem()
-	if rest, ok := cached(&readers, v.Type(), readerOf)(b, v); ok && (len(rest) == 0 || string(rest) == "\n") {
+	if TryUnmarshal(b, pointer) {
 		return nil
 	}
-	v.SetZero()
 	return json.Unmarshal(b, pointer)
 }
+
+// TryUnmarshal is the fast path of [Unmarshal]. It declines unusual text and unknown fields, and then leaves the value zero.
+func TryUnmarshal(b []byte, pointer any) bool {
+	v := reflect.ValueOf(pointer).Elem()
+	if rest, ok := cached(&readers, v.Type(), readerOf)(b, v); ok && (len(rest) == 0 || string(rest) == "\n") {
+		return true
+	}
+	v.SetZero()
+	return false
+}
+
+var knownFields = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsonv2.RejectUnknownMembers(true), jsonv2.MatchCaseInsensitiveNames(false))
 
 func readerOf(t reflect.Type) reader {
 	switch p := reflect.PointerTo(t); {
@@ -66,7 +77,7 @@ func readForeign(b []byte, v reflect.Value) ([]byte, bool) {
 			quoted = !quoted
 		case quoted:
 		case depth == 0 && (c == ',' || c == '}' || c == ']'):
-			return b[end:], json.Unmarshal(b[:end], v.Addr().Interface()) == nil
+			return b[end:], jsonv2.Unmarshal(b[:end], v.Addr().Interface(), knownFields) == nil
 		case c == '{' || c == '[':
 			depth++
 		case c == '}' || c == ']':

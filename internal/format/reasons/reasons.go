@@ -84,7 +84,6 @@ var (
 	OnlyCopy     = anywhere("which has the only copy")
 	NameInUse    = anywhere("may still be running") // another host has the worker's name
 	NoToken      = prefix("this worker has not joined a cluster and has no token")
-	NotUTF8      = anywhere("not UTF-8")
 	SeeMailDocs  = suffix(" see docs/jobs/notifications.md")
 	RuleFailed   = prefix("rule ") // the reason of a dead letter
 

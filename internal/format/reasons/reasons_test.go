@@ -70,8 +70,6 @@ var released = []struct {
 	{NameInUse.In, "", "worker w1 may still be running on a, so b must wait until its lease ends"},
 	{NoToken.In, "", "this worker has not joined a cluster and has no token, so it cannot verify the control plane"},
 	{NoToken.In, "", "this worker has not joined a cluster and has no token, so it cannot identify its control plane"},
-	{NotUTF8.In, "internal/format/textfile", "line 1: the byte 0xE9 is {not UTF-8}"},
-	{NotUTF8.In, "cmd/entropy/internal/records", "the byte 0xE9 is {not UTF-8}: specify the file's encoding"},
 	{SeeMailDocs.In, "", "there is no notification target for tenant a; an admin defines them, see docs/jobs/notifications.md"},
 	{AboutJob("7").In, "internal/files/changes", "{job }7{: }its files were not stored"},
 	{RetryCommand.In, "fabric/internal/analysis", "{entropy retry }a"},

@@ -1,11 +1,11 @@
-// Package textfile reads user-supplied text files. It handles byte-order marks, UTF-16, named encodings, any system's
-// line endings, and compression. Callers get UTF-8 with line feeds. Invalid bytes in UTF-8 or a named encoding cause an
-// error that names the line, and are never silently replaced.
+// Package textfile reads user-supplied text files. It handles byte order marks, named encodings, Windows line endings
+// and compression. Callers get UTF-8 with line feeds. Invalid UTF-8 causes an error that names the line.
 package textfile
 
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"compress/bzip2"
 	"compress/gzip"
 	"errors"
@@ -27,7 +27,7 @@ import (
 
 // Options controls how a file is decoded.
 type Options struct {
-	Encoding string // a name such as windows-1252; "" means UTF-8, unless another encoding is detected
+	Encoding string // a name such as windows-1252; "" means UTF-8, unless a byte order mark or an XML declaration names another
 	AnyBytes bool   // pass invalid UTF-8 through, for callers that use only some lines
 }
 
@@ -80,19 +80,21 @@ func Name(file string, err error) error {
 	return &e
 }
 
-// NewReader returns a Reader that decompresses r and converts it to UTF-8 with line feeds and no byte-order mark.
-func NewReader(r io.Reader, o Options) (*Reader, error) {
+// NewReader returns a reader that decompresses r and converts it to UTF-8 with line feeds and no byte order mark.
+func NewReader(r io.Reader, o Options) (io.Reader, error) {
 	in, packed, err := unpack(bufio.NewReaderSize(r, 64<<10))
 	if err != nil {
 		return nil, err
 	}
-	t := &Reader{in: in, line: 1, any: o.AnyBytes, Packed: packed, Encoding: "UTF-8"}
-	_, _ = in.Peek(16)                           // any error resurfaces on Read
-	head, _ := in.Peek(min(4096, in.Buffered())) // only buffered bytes, to avoid blocking on a slow stream
-	if t.Encoding, err = t.decode(in, head, o.Encoding); err != nil {
+	decoder, err := newDecoder(cmp.Or(o.Encoding, declaredEncoding(in), "utf-8"))
+	if err != nil {
 		return nil, err
 	}
-	return t, nil
+	valid, lines := encoding.UTF8Validator, new(lineFeeds)
+	if o.AnyBytes {
+		valid = transform.Nop
+	}
+	return &reader{transform.NewReader(in, transform.Chain(unicode.BOMOverride(decoder), valid, lines)), lines, packed}, nil
 }
 
 // packings lists binary formats by magic number. A format whose "instead" field holds a hint is rejected; the rest are
@@ -135,95 +137,33 @@ func unpack(in *bufio.Reader) (_ *bufio.Reader, packed string, err error) {
 	return in, "", nil
 }
 
-// decode detects the input's encoding, sets up its conversion to UTF-8, and returns the encoding's name.
-func (t *Reader) decode(in *bufio.Reader, head []byte, named string) (string, error) {
-	if m := xmlEncoding().FindSubmatch(head); named == "" && m != nil && !bytes.HasPrefix(bytes.ToUpper(m[1]), []byte("UTF")) {
-		named = string(m[1])
-	}
-	utf16 := func(e unicode.Endianness) {
-		t.in = transform.NewReader(in, unicode.UTF16(e, unicode.UseBOM).NewDecoder())
-	}
-	switch {
-	case bytes.HasPrefix(head, []byte("\xef\xbb\xbf")):
-		_, err := in.Discard(3)
-		return "UTF-8", err
-	case bytes.HasPrefix(head, []byte("\xff\xfe")):
-		utf16(unicode.LittleEndian)
-		return "UTF-16", nil
-	case bytes.HasPrefix(head, []byte("\xfe\xff")):
-		utf16(unicode.BigEndian)
-		return "UTF-16", nil
-	case named != "":
-		e, err := find(named)
-		if err != nil || e == nil {
-			return "", entropy.Errorf(entropy.CodeInvalid, "unknown encoding %q", named).
-				WithHint("common ones are utf-8, utf-16, windows-1252, iso-8859-15, windows-1251, shift_jis, gb18030, cp437 and cp850")
-		}
-		if name := strings.ToLower(named); name != "utf-8" && name != "utf8" {
-			t.in, t.named = transform.NewReader(in, e.NewDecoder()), named
-		}
-		return named, nil
-	}
-	switch even, odd := zeros(head); { // in mostly Latin UTF-16 text, every other byte is zero
-	case odd > len(head)/4 && even < odd/8:
-		t.in = transform.NewReader(in, unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM).NewDecoder())
-		return "UTF-16", nil
-	case even > len(head)/4 && odd < even/8:
-		t.in = transform.NewReader(in, unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM).NewDecoder())
-		return "UTF-16", nil
-	}
-	return "UTF-8", nil
-}
-
-// xmlEncoding finds the encoding that an XML file declares.
 var xmlEncoding = lazyregexp.New(`^\s*<\?xml[^>]*\sencoding\s*=\s*["']([\w.:-]+)["']`)
 
-// zeros counts the zero bytes at even and odd offsets.
-func zeros(b []byte) (even, odd int) {
-	for i, c := range b {
-		if c == 0 {
-			if i%2 == 0 {
-				even++
-			} else {
-				odd++
-			}
-		}
+// declaredEncoding returns the encoding that an XML file declares, or "". A declaration that can be read is not in UTF-16.
+func declaredEncoding(in *bufio.Reader) string {
+	_, _ = in.Peek(1)                           // any error resurfaces on Read
+	head, _ := in.Peek(min(256, in.Buffered())) // more could block on a slow stream
+	if m := xmlEncoding().FindSubmatch(head); m != nil && !bytes.HasPrefix(bytes.ToUpper(m[1]), []byte("UTF")) {
+		return string(m[1])
 	}
-	return even, odd
+	return ""
 }
 
-func find(name string) (encoding.Encoding, error) {
-	if e, err := htmlindex.Get(name); err == nil {
-		return e, nil
+// newDecoder returns the decoder of an encoding. It leaves UTF-8 unchanged, so that invalid bytes are not replaced.
+func newDecoder(name string) (transform.Transformer, error) {
+	e, err := htmlindex.Get(name)
+	if err != nil {
+		e, err = ianaindex.IANA.Encoding(name)
 	}
-	if rest, ok := strings.CutPrefix(strings.ToLower(name), "cp"); ok {
-		name = "IBM" + rest
+	switch {
+	case err != nil || e == nil:
+		return nil, entropy.Errorf(entropy.CodeInvalid, "unknown encoding %q", name).
+			WithHint("common ones are utf-8, utf-16, windows-1252, iso-8859-15, windows-1251, shift_jis, gb18030, cp437 and cp850")
+	case e == unicode.UTF8:
+		return transform.Nop, nil
 	}
-	return ianaindex.IANA.Encoding(name)
+	return e.NewDecoder(), nil
 }
-
-// unreadable returns the error for an invalid byte on the current line.
-func (t *Reader) unreadable(what string) error {
-	e := entropy.Errorf(entropy.CodeInvalid, "line %d: %s", t.line, what)
-	if t.named != "" {
-		return e.WithHint("check that the file's encoding is %s", t.named)
-	}
-	return e.WithHint("save it as UTF-8, for example with: iconv -f WINDOWS-1252 -t UTF-8 FILE")
-}
-
-// readError converts the read error of a truncated or corrupt compressed file into a user-facing one.
-func (t *Reader) readError(err error) error {
-	if t.Packed == "" || errors.Is(err, io.EOF) {
-		return err
-	}
-	if errors.Is(err, io.ErrUnexpectedEOF) {
-		err = errors.New("it is truncated")
-	}
-	return entropy.Errorf(entropy.CodeInvalid, "line %d: the %s file is damaged: %v", t.line, t.Packed, err).
-		WithHint("copy the file again; the lines before that one are intact")
-}
-
-func quoteByte(b byte) string { return fmt.Sprintf("the byte 0x%02X is not UTF-8", b) }
 
 // ScanError returns the error of a scanner of lines. If a line was longer than the scanner's
 // limit in bytes, the error says so.

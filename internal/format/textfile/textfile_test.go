@@ -61,11 +61,12 @@ func TestHoweverItWasSaved(t *testing.T) {
 		encoding string
 		want     string
 	}{
-		"plain": {in: []byte(sample)}, "mark": {in: []byte("\ufeff" + sample)}, "Windows": {in: []byte("\ufeff" + crlf)}, "old Mac": {in: []byte(strings.ReplaceAll(sample, "\n", "\r"))},
+		"plain": {in: []byte(sample)}, "mark": {in: []byte("\ufeff" + sample)}, "Windows": {in: []byte("\ufeff" + crlf)},
 		"UTF-16": {in: utf16(crlf, unicode.LittleEndian, unicode.UseBOM)}, "UTF-16 big": {in: utf16(sample, unicode.BigEndian, unicode.UseBOM)},
-		"UTF-16 without a mark": {in: utf16(strings.Repeat("a,b\n", 99), unicode.LittleEndian, unicode.IgnoreBOM), want: strings.Repeat("a,b\n", 99)},
+		"UTF-16 without a mark": {in: utf16(strings.Repeat("a,b\n", 99), unicode.LittleEndian, unicode.IgnoreBOM), encoding: "utf-16le", want: strings.Repeat("a,b\n", 99)},
 		"gzip":                  {in: gzipped([]byte("\ufeff" + crlf))}, "gzip in two pieces": {in: append(gzipped([]byte(sample[:9])), gzipped([]byte(sample[9:]))...)}, "zstd": {in: z.EncodeAll([]byte(sample), nil)},
 		"Windows-1252": {in: cp1252, encoding: "cp1252", want: latin}, "named, and marked as another": {in: []byte("\ufeff" + sample), encoding: "latin1"},
+		"DOS": {in: []byte("M\x81ller"), encoding: "cp850", want: "Müller"}, "many lines": {in: []byte(strings.Repeat(crlf, 9999)), want: strings.Repeat(sample, 9999)},
 		"a return within a line": {in: []byte("10 %\r20 %\n"), want: "10 %\r20 %\n"}, "empty": {in: nil, want: "-"}, "a word": {in: []byte("BZhang\n"), want: "BZhang\n"},
 	} {
 		if c.want == "" {
@@ -85,13 +86,13 @@ func TestWhatIsNoText(t *testing.T) {
 		encoding string
 		says     string
 	}{
-		"Windows-1252":   {in: "a\nb\nM\xfcller\n", says: "line 3: the byte 0xFC is not UTF-8"},
-		"far behind":     {in: long + "\xff", says: "line 5001:"},
-		"wrong encoding": {in: "a\n\xff\xff\n", encoding: "shift_jis", says: "line 2: a byte is not valid in shift_jis"},
-		"no encoding":    {in: "a", encoding: "klingon", says: `unknown encoding "klingon"`},
-		"a spreadsheet":  {in: "PK\x03\x04....", says: "spreadsheet"},
-		"cut off":        {in: string(gzipped([]byte(long + sample))[:100]), says: "the gzip file is damaged: it is truncated"},
-		"half a letter":  {in: "a\n\xc3", says: "line 2: the byte 0xC3"},
+		"Windows-1252":  {in: "a\nb\nM\xfcller\n", says: "line 3: the text is not UTF-8"},
+		"far behind":    {in: long + "\xff", says: "line 5001:"},
+		"after a mark":  {in: "\ufeffa\n\xff\n", says: "line 2:"},
+		"no encoding":   {in: "a", encoding: "klingon", says: `unknown encoding "klingon"`},
+		"a spreadsheet": {in: "PK\x03\x04....", says: "spreadsheet"},
+		"cut off":       {in: string(gzipped([]byte(long + sample))[:100]), says: "the gzip file is damaged: it is truncated"},
+		"half a letter": {in: "a\n\xc3", says: "line 2: the text is not UTF-8"},
 	} {
 		got, err := read(t, []byte(c.in), textfile.Options{Encoding: c.encoding})
 		if entropy.ErrorCode(err) != entropy.CodeInvalid || !strings.Contains(err.Error(), c.says) || strings.Contains(got, "\ufffd") {

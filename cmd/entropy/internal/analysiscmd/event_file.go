@@ -16,7 +16,6 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
-	"github.com/entropy-fabric/entropy/internal/format/reasons"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
@@ -133,7 +132,7 @@ func (f *eventFile) records(ctx context.Context) recordSeq {
 				break
 			}
 		}
-		yield(records.Record{}, fileError(f.name, err))
+		yield(records.Record{}, textfile.Name(f.name, err))
 	}
 }
 
@@ -154,15 +153,6 @@ func (f *eventFile) fromStart() (in io.Reader, done func(), err error) {
 type rereadable interface {
 	io.Seeker
 	io.ReaderAt
-}
-
-// fileError prefixes err with the file name, and adds a hint to encoding errors.
-func fileError(name string, err error) error {
-	e := *entropy.AsError(textfile.Name(name, err))
-	if reasons.NotUTF8.In(e.Message) {
-		return e.WithHint("import it again with its encoding, such as --encoding windows-1252; lines that were already imported are skipped")
-	}
-	return &e
 }
 
 // normalize maps one record. The argument equal is the number of identical records before it.
@@ -272,7 +262,7 @@ func (f *eventFile) sort(ctx context.Context, files int) error {
 			return err
 		}
 		if invalid += boolToInt(e.Wrong != ""); f.o.sends && invalid == firstBatch && e.Row == firstBatch {
-			f.cut = fileError(f.name, allInvalid(firstBatch, e.Wrong))
+			f.cut = textfile.Name(f.name, allInvalid(firstBatch, e.Wrong))
 			break
 		}
 	}

@@ -182,7 +182,10 @@ func (f *eventFile) chooseColumns() error {
 	if l.inherited == "" && (o.suffix != "" || o.columns.time == "") {
 		l.askRoles(named)
 	}
-	l.askUnit(c)
+	if l.askUnit(c); l.asks(unitFlag) && o.suffix == "" && o.columns.time != "" && o.columns.measures == (measures{}) && c.key == "" {
+		l.doubt("%s is not analyzed until --%s gives its unit", c.duration, unitFlag) // a detected extra must not fail a script
+		l.used("duration").Use, c.duration, l.questions = "", "", nil
+	}
 	config.Rules = append([]ingest.Rule{c.rule(f.source())}, config.Rules...)
 	if l.first == "" && cmp.Or(o.times["first"], o.times["format"], config.Times.First, config.Times.Format) == "" {
 		l.first = l.order()

@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -289,11 +290,11 @@ func (b *batch) sendSorted(ctx context.Context, files []*eventFile) error {
 			err = b.add(ctx, e)
 		}
 		if err != nil {
-			return fileError(b.file, err)
+			return textfile.Name(b.file, err)
 		}
 	}
 	if err := b.send(ctx); err != nil {
-		return fileError(b.file, err)
+		return textfile.Name(b.file, err)
 	}
 	return nil
 }

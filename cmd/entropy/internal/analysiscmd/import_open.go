@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/analysis/openrows"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
 // openRowsImport updates the lists of open rows for the files of one command. A source's list goes with the last import that has
@@ -35,7 +36,7 @@ func (o *openRowsImport) send(ctx context.Context, b *batch, group []*eventFile)
 			continue
 		}
 		if err := o.update(ctx, b, mergeFiles(files)); err != nil {
-			return fileError(b.file, err)
+			return textfile.Name(b.file, err)
 		}
 	}
 	return nil

@@ -105,14 +105,13 @@ func (l *lines) Read(p []byte) (int, error) {
 		}
 		return l.in.Read(p)
 	}
-	text := l.back[0].text + "\n"
-	n := copy(p, text)
-	if rest := text[n:]; rest == "" {
-		l.back = l.back[1:]
-	} else if rest == "\n" {
-		l.back[0].text = ""
-	} else {
-		l.back[0].text = rest[:len(rest)-1]
+	if l.back[0].long {
+		return 0, entropy.Errorf(entropy.CodeTooLarge, "line %d has more than %d bytes", l.back[0].n, MaxValue)
+	}
+	n := copy(p, l.back[0].text)
+	if l.back[0].text = l.back[0].text[n:]; n < len(p) {
+		p[n], l.back = '\n', l.back[1:]
+		n++
 	}
 	return n, nil
 }

@@ -2,203 +2,31 @@ package records
 
 import (
 	"bytes"
-	"encoding/json"
+	"cmp"
+	"encoding/json/jsontext"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/strictjson"
 )
 
 // objects reads JSON objects from JSON Lines, concatenated JSON, an array, or an array inside a wrapper object such
-// as {"Records": [...]}.
+// as {"Records": [...]}. Records keep their text as it is written, because an event's ID is a hash of it.
 type objects struct {
-	lines *lines
-	at    line   // current line
-	i     int    // offset in the current line
-	byRow bool   // one object per line, so a malformed one does not affect the next
-	list  int    // array nesting depth
-	tail  int    // depth of the wrapper's array, or 0 outside a wrapper
-	wrap  string // key of the wrapper's array
-	ready []Record
-	buf   []byte
-}
+	lines  *lines
+	byLine bool // each line is decoded on its own, so a malformed one does not affect the next
+	ready  []Record
 
-func newObjects(l *lines) *objects {
-	o := &objects{lines: l}
-	whole, all := 0, 0
-	for _, s := range l.peekAvailable(20) {
-		if s = string(trimmed([]byte(s))); s != "" {
-			all++
-			if s[0] == '{' && json.Valid([]byte(strings.TrimSuffix(s, ","))) {
-				whole++
-			}
-		}
-	}
-	o.byRow = 2*whole > all
-	return o
-}
-
-// byte returns the next byte, with '\n' between lines.
-func (o *objects) byte() (byte, error) {
-	if o.at.n > 0 && o.i <= len(o.at.text) {
-		if o.i++; o.i > len(o.at.text) {
-			return '\n', nil
-		}
-		return o.at.text[o.i-1], nil
-	}
-	next, err := o.lines.next()
-	if err != nil {
-		return 0, err
-	}
-	o.at, o.i = next, 0
-	return o.byte()
-}
-
-func (o *objects) next() (Record, error) {
-	for len(o.ready) == 0 {
-		if err := o.more(); err != nil {
-			return Record{}, err
-		}
-	}
-	r := o.ready[0]
-	o.ready = o.ready[1:]
-	return r, nil
-}
-
-// more consumes one value or one delimiter.
-func (o *objects) more() error {
-	c, err := o.byte()
-	if err != nil {
-		return err
-	}
-	switch {
-	case c == ' ' || c == '\t' || c == '\n' || c == ',' || c == 0x1e:
-	case c == '[':
-		o.list++
-	case c == ']' && o.list > 0:
-		if o.list--; o.tail > 0 && o.list < o.tail {
-			o.tail, o.wrap = 0, ""
-			return o.rest()
-		}
-	default:
-		return o.value(c)
-	}
-	return nil
-}
-
-// rest skips the remainder of a wrapper object after its array.
-func (o *objects) rest() error {
-	_, _, err := o.balanced('{', false)
-	return err
-}
-
-// value reads the value that begins with c.
-func (o *objects) value(c byte) error {
-	n, long := o.at.n, o.at.long
-	if c != '{' {
-		o.i--
-		text := o.at.text[o.i:]
-		if o.list > 0 {
-			if end := strings.IndexAny(text, ",]"); end >= 0 {
-				text = text[:end]
-			}
-		}
-		o.i += len(text)
-		o.add(n, trimmed([]byte(text)))
-		return nil
-	}
-	b, whole, err := o.balanced('{', o.byRow)
-	switch {
-	case errors.Is(err, errWrapped):
-		return nil
-	case err != nil && !errors.Is(err, io.EOF):
-		return err
-	case long || len(b) >= MaxValue:
-		o.ready = append(o.ready, tooLong(n, b, "the object"))
-	case !whole:
-		o.ready = append(o.ready, broken(n, b, "the object is not closed"))
-	default:
-		o.add(n, b)
-	}
-	return nil
-}
-
-// add validates a value and queues it as a record.
-func (o *objects) add(n int, b []byte) {
-	if string(b) == "null" {
-		o.ready = append(o.ready, Record{Line: n, Data: json.RawMessage("null")})
-		return
-	}
-	if !utf8.Valid(b) {
-		o.ready = append(o.ready, notUTF8(n, b))
-		return
-	}
-	if err := strictjson.Check(b); err != nil {
-		if f, ok := errors.AsType[*strictjson.Fault](err); ok && f.Path == "" {
-			err = errors.New(f.What)
-		}
-		o.ready = append(o.ready, broken(n, b, "invalid JSON: %v", err))
-		return
-	}
-	if b[0] != '{' {
-		o.ready = append(o.ready, broken(n, b, "it is not a JSON object"))
-		return
-	}
-	if o.wrap == "resourceLogs" {
-		o.ready = append(o.ready, otel(n, b)...)
-		return
-	}
-	o.ready = append(o.ready, Record{Line: n, Data: bytes.Clone(b)})
-}
-
-// errWrapped means that the object only wraps an array of records, as in {"Records": [...]}, and that the reader is now
-// inside that array.
-var errWrapped = errors.New("a wrapper")
-
-// balanced reads the rest of an object whose first byte was consumed. If byRow is set, it stops at the end of the
-// line. Bytes beyond MaxValue are consumed and discarded.
-func (o *objects) balanced(first byte, byRow bool) (b []byte, whole bool, err error) {
-	b = append(o.buf[:0], first)
-	defer func() { o.buf = b }()
-	text := false
-	for depth := 1; depth > 0; {
-		c, err := o.byte()
-		if err != nil {
-			return b, false, err
-		}
-		if c == '\n' {
-			if byRow {
-				return b, false, nil
-			}
-			text = false // a JSON string cannot span lines
-		}
-		switch {
-		case text && c == '\\':
-			if len(b) < MaxValue {
-				b = append(b, c)
-			}
-			if c, err = o.byte(); err != nil {
-				return b, false, err
-			}
-		case c == '"':
-			text = !text
-		case text:
-		case c == '{' || c == '[':
-			if c == '[' && depth == 1 && o.list == 0 && o.tail == 0 && o.wraps(b) {
-				o.list, o.tail = 1, 1
-				return b, false, errWrapped
-			}
-			depth++
-		case c == '}' || c == ']':
-			depth--
-		}
-		if len(b) < MaxValue {
-			b = append(b, c)
-		}
-	}
-	return b, true, nil
+	d       jsontext.Decoder
+	in      io.Reader // the input of d; nil between two lines
+	pending []byte    // what d has read since the last record
+	offset  int64     // of pending in the input of d
+	line    int       // on which pending starts
+	wrapper string    // the key of the wrapper's array, while d is inside it
 }
 
 // The keys under which exports and API responses store their records, and the metadata keys that may precede them.
@@ -210,33 +38,159 @@ var (
 		"messageType": true, "owner": true, "logGroup": true, "logStream": true}
 )
 
-// wraps reports whether the object being read only wraps an array of records, as in {"Records": [...]}. b holds the
-// object's text up to the array. A wrapper has only known keys in b, and its array holds objects.
-func (o *objects) wraps(b []byte) bool {
-	head, colon := bytes.CutSuffix(bytes.TrimRight(b, " \t\n"), []byte(":"))
-	var keys map[string]json.RawMessage
-	if !colon || len(b) > 4096 || json.Unmarshal(append(bytes.Clone(head), ":0}"...), &keys) != nil {
-		return false
+// lenient leaves these faults to [objects.add], where they affect only one record.
+var lenient = []jsontext.Options{jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)}
+
+// newObjects reads line by line, unless values span several lines.
+func newObjects(l *lines) *objects {
+	sample := l.peekAvailable(20)
+	first, rest, _ := strings.Cut(strings.TrimSpace(strings.Join(sample, "\n")), "\n")
+	second, _, _ := strings.Cut(rest, "\n")
+	continues := errors.Is(jsontext.NewDecoder(strings.NewReader(first), lenient...).SkipValue(), io.ErrUnexpectedEOF)
+	cutShort := !strings.HasSuffix(strings.TrimSpace(first), "[") && strings.HasPrefix(first, "{") && strings.HasPrefix(second, "{")
+	indented := slices.Contains(sample, "{") && slices.Contains(sample, "}")
+	o := &objects{lines: l, byLine: (!continues || cutShort) && !indented}
+	if !o.byLine {
+		o.begin(l, 1)
 	}
-	wrap := ""
-	for k := range keys {
-		if wrappers[k] && bytes.HasSuffix(head, []byte(`"`+k+`"`)) {
-			wrap = k
-		} else if !metadataKeys[k] {
-			return false
+	return o
+}
+
+func (o *objects) begin(in io.Reader, line int) {
+	o.in, o.pending, o.offset, o.line, o.wrapper = in, nil, 0, line, ""
+	o.d.Reset(o, lenient...)
+}
+
+// Read supplies the decoder, and keeps the text.
+func (o *objects) Read(p []byte) (int, error) {
+	if len(o.pending) > MaxValue {
+		return 0, entropy.Errorf(entropy.CodeTooLarge, "the object has more than %d bytes", MaxValue)
+	}
+	n, err := o.in.Read(p)
+	o.pending = append(o.pending, p[:n]...)
+	return n, err
+}
+
+// take removes the text that the decoder has passed, and returns it with the line on which its value starts.
+func (o *objects) take() (line int, value []byte) {
+	text := o.pending[:o.d.InputOffset()-o.offset]
+	o.pending, o.offset, o.line = o.pending[len(text):], o.d.InputOffset(), o.line+bytes.Count(text, []byte("\n"))
+	value = bytes.TrimLeft(text, " \t\r\n,")
+	return o.line - bytes.Count(value, []byte("\n")), bytes.Clone(value)
+}
+
+func (o *objects) next() (r Record, err error) {
+	for len(o.ready) == 0 && err == nil {
+		if o.in == nil {
+			err = o.nextLine()
+		} else if err = o.nextValue(); err != nil {
+			err = o.stop(err)
 		}
 	}
-	if wrap == "" {
-		return false
+	if len(o.ready) == 0 {
+		return r, err
 	}
-	rest := strings.TrimLeft(o.at.text[min(o.i, len(o.at.text)):], " \t")
-	for _, s := range append([]string{rest}, o.lines.peek(5)...) {
-		if s = strings.TrimSpace(s); s != "" {
-			if s[0] == '{' {
-				o.wrap = wrap
+	r, o.ready = o.ready[0], o.ready[1:]
+	return r, nil
+}
+
+// nextLine queues a line that is one record, and starts the decoder on any other.
+func (o *objects) nextLine() error {
+	at, err := o.lines.next()
+	switch text := bytes.Trim([]byte(at.text), " \t\r\x1e,"); {
+	case err != nil || len(text) == 0:
+	case at.long:
+		o.ready = append(o.ready, tooLong(at.n, text, "the object"))
+	case text[0] == '{' && bytes.IndexByte(text, '[') < 0 && strictjson.Check(text) == nil: // the usual case
+		o.ready = append(o.ready, Record{Line: at.n, Data: text})
+	case text[0] == '{' || text[0] == '[':
+		o.begin(bytes.NewReader(text), at.n)
+	default:
+		o.add(at.n, text)
+	}
+	return err
+}
+
+// stop handles an error of the decoder. It ends a line, or else the file.
+func (o *objects) stop(err error) error {
+	syntax, invalid := errors.AsType[*jsontext.SyntacticError](err)
+	switch {
+	case o.byLine && invalid:
+		rest, _ := io.ReadAll(o.in) // it is in memory
+		text := append(o.pending, rest...)
+		o.ready = append(o.ready, broken(o.line, text, "invalid JSON: %v", cmp.Or(strictjson.Check(text), syntax.Err)))
+	case o.byLine:
+	case invalid:
+		before := o.pending[:min(max(0, int(syntax.ByteOffset-o.offset)), len(o.pending))]
+		return entropy.Errorf(entropy.CodeInvalid, "line %d: invalid JSON: %v", o.line+bytes.Count(before, []byte("\n")), syntax.Err).
+			WithHint("correct the file and import it again; records that were already imported are skipped")
+	default:
+		return err
+	}
+	o.in = nil
+	return nil
+}
+
+// nextValue queues the next value, or passes a bracket or a wrapper.
+func (o *objects) nextValue() (err error) {
+	isRecord := false
+	switch kind := o.d.PeekKind(); {
+	case kind == '[' || kind == ']':
+		if _, err = o.d.ReadToken(); err == nil && o.wrapper != "" && o.d.StackDepth() == 1 {
+			o.wrapper, err = "", o.skipToTop()
+		}
+	case kind == '{' && o.d.StackDepth() == 0:
+		if o.wrapper, err = o.enterWrapper(); err == nil && o.wrapper == "" {
+			isRecord, err = true, o.skipToTop()
+		}
+	default:
+		isRecord, err = true, o.d.SkipValue()
+	}
+	if err != nil {
+		return err
+	}
+	if line, text := o.take(); isRecord {
+		o.add(line, text)
+	}
+	return nil
+}
+
+// enterWrapper reads the start of an object. If only metadata precedes an array of records, it returns that array's key.
+func (o *objects) enterWrapper() (key string, err error) {
+	for _, err = o.d.ReadToken(); err == nil && o.d.PeekKind() == '"'; err = o.d.SkipValue() {
+		name, err := o.d.ReadToken()
+		if key = name.String(); err == nil && wrappers[key] && o.d.PeekKind() == '[' {
+			if _, err = o.d.ReadToken(); err == nil && o.d.PeekKind() == '{' {
+				return key, nil
 			}
-			return s[0] == '{'
+		}
+		if err != nil || !metadataKeys[key] {
+			return "", err
 		}
 	}
-	return false
+	return "", err
+}
+
+// skipToTop reads the rest of the outermost value.
+func (o *objects) skipToTop() (err error) {
+	for err == nil && o.d.StackDepth() > 0 {
+		_, err = o.d.ReadToken()
+	}
+	return err
+}
+
+// add validates a value and queues it as a record.
+func (o *objects) add(line int, b []byte) {
+	switch err := strictjson.Check(b); {
+	case !utf8.Valid(b):
+		o.ready = append(o.ready, notUTF8(line, b))
+	case err != nil:
+		o.ready = append(o.ready, broken(line, b, "invalid JSON: %v", err))
+	case b[0] != '{' && b[0] != 'n': // a rule can discard null
+		o.ready = append(o.ready, broken(line, b, "it is not a JSON object"))
+	case b[0] == '{' && o.wrapper == "resourceLogs":
+		o.ready = append(o.ready, otel(line, b)...)
+	default:
+		o.ready = append(o.ready, Record{Line: line, Data: b})
+	}
 }

@@ -5,7 +5,6 @@ package records
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -65,14 +64,14 @@ type Reader struct {
 	Format   string // the given or detected format
 	Headless bool   // the file is a table without a header; its columns are column_1, column_2 and so on
 
-	about []string // notes on an unusual encoding or dialect
+	about []string // notes on an unusual dialect
 	next  func() (Record, error)
 }
 
 // Next returns the next record.
 func (r *Reader) Next() (Record, error) { return r.next() }
 
-// About describes anything unusual about the file's encoding or dialect, or returns "".
+// About describes anything unusual about the file's dialect, or returns "".
 func (r *Reader) About() string { return strings.Join(r.about, ", ") }
 
 func (r *Reader) note(applies bool, text string) {
@@ -81,7 +80,7 @@ func (r *Reader) note(applies bool, text string) {
 	}
 }
 
-// NewReader returns a Reader for the given input. It detects the format and encoding unless o specifies them.
+// NewReader returns a Reader for the given input. It detects the format unless o specifies it.
 func NewReader(in io.Reader, o Options) (*Reader, error) {
 	text, err := textfile.NewReader(in, textfile.Options{Encoding: o.Encoding, AnyBytes: true})
 	if err != nil {
@@ -101,9 +100,6 @@ func NewReader(in io.Reader, o Options) (*Reader, error) {
 	}
 	if o.Separator != "" && format == "" {
 		format = CSV
-	}
-	if text.Encoding != "UTF-8" {
-		r.about = append(r.about, text.Encoding)
 	}
 	if r.Format = format; format == "" {
 		if r.Format, err = guess(l, o.Name); err != nil {
@@ -191,6 +187,3 @@ func notUTF8(line int, text []byte) Record {
 func tooLong(line int, text []byte, what string) Record {
 	return broken(line, text, "%s has more than %d bytes", what, MaxValue)
 }
-
-// trimmed removes surrounding white space and ASCII record separators.
-func trimmed(b []byte) []byte { return bytes.Trim(b, " \t\n\x1e") }

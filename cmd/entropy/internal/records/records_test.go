@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -24,7 +25,7 @@ func all(t testing.TB, name, text string) (got []string, r *records.Reader) {
 	t.Helper()
 	r, err := records.NewReader(strings.NewReader(text), records.Options{Name: name, Now: now})
 	if err != nil {
-		return []string{"! " + err.Error()}, nil
+		return []string{"! " + entropy.AsError(err).Message}, nil
 	}
 	for {
 		rec, err := r.Next()
@@ -33,7 +34,7 @@ func all(t testing.TB, name, text string) (got []string, r *records.Reader) {
 		}
 		switch {
 		case err != nil:
-			return append(got, "! "+err.Error()), r
+			return append(got, "! "+entropy.AsError(err).Message), r
 		case rec.Wrong != "":
 			got = append(got, fmt.Sprintf("! %d: %s", rec.Line, rec.Wrong))
 		default:

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,6 +34,9 @@ type table struct {
 	text   strings.Reader // the row that parser reads
 	parser *csv.Reader
 
+	padding []string       // signs of spaces around a quoted cell, which the parser does not skip
+	cell    *regexp.Regexp // matches a cell and its separator, with groups for all but those spaces
+
 	names     []string // column names; "" for an unnamed column
 	keys      []string // the names as JSON keys, including the colon
 	trim      bool     // a space follows each separator
@@ -51,6 +55,10 @@ func (r *Reader) csv(l *lines, sep string) error {
 	t := &table{lines: l, comma: string(comma)}
 	t.parser = csv.NewReader(&t.text)
 	t.parser.Comma, t.parser.FieldsPerRecord, t.parser.LazyQuotes = comma, -1, true
+	if comma != ' ' {
+		t.padding = []string{t.comma + ` "`, `" ` + t.comma, `  "`, `"  `}
+		t.cell = regexp.MustCompile(fmt.Sprintf(`(?: *("(?:[^"]|"")*") *|([^\x%02x]*))(\x%02[1]x)`, comma))
+	}
 	if err := t.checkSample(sample, width); err != nil {
 		return err
 	}
@@ -92,24 +100,16 @@ func (t *table) checkSample(sample []string, width int) error {
 
 // split returns the cells of a row, or nil if it ends inside quotes. Unquoted cells keep their spaces.
 func (t *table) split(text string) []string {
-	t.text.Reset(text + t.comma) // an empty last cell shows that all quotes are closed
-	t.parser.TrimLeadingSpace = strings.TrimSpace(t.comma) != "" && strings.Contains(text, ` "`)
+	text += t.comma // an empty last cell shows that all quotes are closed
+	if strings.Contains(text, `"`) && slices.ContainsFunc(t.padding, func(p string) bool { return strings.Contains(t.comma+text, p) }) {
+		text = t.cell.ReplaceAllString(text, "$1$2$3")
+	}
+	t.text.Reset(text)
 	cells, err := t.parser.Read()
 	if err != nil || cells[len(cells)-1] != "" {
 		return nil
 	}
-	cells = cells[:len(cells)-1]
-	if t.parser.TrimLeadingSpace {
-		lines := strings.Split(text+t.comma, "\n")
-		first, _ := t.parser.FieldPos(0)
-		for i := range cells {
-			if n, column := t.parser.FieldPos(i); lines[n-first][column-1] != '"' {
-				before := lines[n-first][:column-1]
-				cells[i] = before[strings.LastIndex(before, t.comma)+1:] + cells[i]
-			}
-		}
-	}
-	return cells
+	return cells[:len(cells)-1]
 }
 
 // plain splits a single line. If it has an unclosed quote, all quotes are literal.
@@ -179,8 +179,6 @@ func (t *table) setNames(cells []string) {
 	}
 }
 
-var spaceAfterQuote = lazyregexp.New(`" +([,;|\t]|$)`)
-
 // read returns the text and the cells of the next row. If a row of several lines has the wrong number of cells, read
 // assumes a stray quote and uses only its first line.
 func (t *table) read() (at line, cells []string, err error) {
@@ -190,10 +188,7 @@ func (t *table) read() (at line, cells []string, err error) {
 	if err != nil || at.long {
 		return at, nil, err
 	}
-	if cells = t.split(at.text); cells == nil {
-		cells = t.split(spaceAfterQuote().ReplaceAllString(at.text, `"$1`))
-	}
-	if cells != nil {
+	if cells = t.split(at.text); cells != nil {
 		return at, cells, nil
 	}
 	var more []line

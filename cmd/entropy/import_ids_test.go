@@ -1,0 +1,58 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// proves I-5: records keep their IDs. Ledgers hold these, so a change would import old files a second time.
+func TestImportKeepsIDs(t *testing.T) {
+	for _, c := range []struct{ name, content, ids string }{
+		{"plain.csv", "time,note,n\n2025-01-01T02:00:00Z,\"<a> \"\"b\"\" ü\",12.50\n2025-01-01T02:00:00Z,5\" pipe,007\n2025-01-01T02:00:00Z,5\" pipe,007\n", "13a0b21d0630 058ca62f58b3 873b68e40b5e"},
+		{"windows.csv", "\ufefftime,note\r\n2025-01-01T02:00:00Z,\"two\r\nlines\"\r\n2025-01-01T02:00:00Z,x\r\r\n", "3a7d4d176f75 b5d4a9ad627f"},
+		{"german.csv", "Sales;;\ntime;amount;note\n2025-01-01T02:00:00Z;1.234,56;\n", "d9dda5b78f50"},
+		{"padded.tsv", "time\ttook_s\tcommand\n2025-01-01T02:00:00Z\t     2.005\t\"my prog\" x\n", "c9e706f6e973"},
+		{"spaces.csv", "time,a,b,c\n2025-01-01T02:00:00Z,  1,\"x\" ,y\n2025-01-01T02:00:00Z,  1, \"x,y\",z\n", "6b3a4c3588bf c9b6f6bbd3cc"},
+		{"lines.jsonl", "{\"time\": \"2025-01-01T02:00:00Z\", \"took_s\": \"1.5\"} \r\n{\"time\":\"2025-01-01T02:00:00Z\",\"a\":[1]},\n", "a7f4e29fa5af 63b008dc8919"},
+		{"indented.json", "[\r\n  {\r\n    \"time\": \"2025-01-01T02:00:00Z\"\r\n  }\r\n]\r\n", "138b89bdf20e"},
+		{"wrapped.json", "{\"count\":1,\"events\":[ {\"time\": \"2025-01-01T02:00:00Z\"} ]}", "a98fa9aaac0b"},
+	} {
+		b, _, file := importBench(t, c.content, c.name)
+		var look struct{ Events []entropy.Event }
+		if b.run("import", "--look", "--time", "time", "-o", "json", file); json.Unmarshal([]byte(b.stdout.String()), &look) != nil {
+			t.Fatalf("%s: %s", c.name, b.stderr.String())
+		}
+		var ids []string
+		for _, e := range look.Events {
+			ids = append(ids, strings.TrimPrefix(e.ID, "item-")[:12])
+		}
+		if got := strings.Join(ids, " "); got != c.ids {
+			t.Errorf("%s: got %s, want %s", c.name, got, c.ids)
+		}
+	}
+}
+
+// misreadInbox has an import that took a table's first row for its header.
+type misreadInbox struct{ *inbox }
+
+func (misreadInbox) Imports(context.Context, int64) ([]analysis.Import, error) {
+	return []analysis.Import{{ID: 7, Events: 1, Source: "runs", Columns: []string{"2025-01-01", "ok"}}}, nil
+}
+
+// The rows of such a table get new IDs, so it can only replace that import.
+func TestImportOfAMisreadTable(t *testing.T) {
+	b, in, file := importBench(t, "2025-01-01,ok\n2025-01-02,ok\n", "runs.csv")
+	b.app.Dial = func(entropy.ClientConfig) (cli.Client, error) { return misreadInbox{in}, nil }
+	if code := b.run("import", file); code != exitUsage || len(in.calls) > 0 || !strings.Contains(b.stderr.String(), "--replace 7") {
+		t.Errorf("exit %d after %d requests: %s", code, len(in.calls), b.stderr.String())
+	}
+	if code := b.run("import", "--replace", "7", file); code != exitOK || len(in.calls[0]) != 2 {
+		t.Errorf("exit %d: %s", code, b.stderr.String())
+	}
+}
