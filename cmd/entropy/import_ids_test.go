@@ -49,10 +49,10 @@ func (misreadInbox) Imports(context.Context, int64) ([]analysis.Import, error) {
 func TestImportOfAMisreadTable(t *testing.T) {
 	b, in, file := importBench(t, "2025-01-01,ok\n2025-01-02,ok\n", "runs.csv")
 	b.app.Dial = func(entropy.ClientConfig) (cli.Client, error) { return misreadInbox{in}, nil }
-	if code := b.run("import", file); code != exitUsage || len(in.calls) > 0 || !strings.Contains(b.stderr.String(), "--replace 7") {
+	if code := b.run("import", "--time", "column_1", file); code != exitUsage || len(in.calls) > 0 || !strings.Contains(b.stderr.String(), "--replace 7") {
 		t.Errorf("exit %d after %d requests: %s", code, len(in.calls), b.stderr.String())
 	}
-	if code := b.run("import", "--replace", "7", file); code != exitOK || len(in.calls[0]) != 2 {
+	if code := b.run("import", "--time", "column_1", "--replace", "7", file); code != exitOK || len(in.calls[0]) != 2 {
 		t.Errorf("exit %d: %s", code, b.stderr.String())
 	}
 }

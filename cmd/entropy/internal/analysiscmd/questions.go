@@ -76,7 +76,7 @@ func (l *preview) isPlain() bool {
 func (l *preview) mayAlsoBe(use string, f *field) bool {
 	switch chosen, cases := l.used(use), l.used("case"); {
 	case use == "entity":
-		return (chosen == nil || chosen.Values == 1) && l.isPlain() && f.isLabel()
+		return (chosen == nil || chosen.Values == 1 && !l.orders) && l.isPlain() && f.isLabel()
 	case chosen != nil:
 		return f.Use == "" && f.rivalFor == use && (use != "value" || l.isPlain() && !l.orders)
 	case use == "case":

@@ -101,7 +101,7 @@ func (t *table) checkSample(sample []string, width int) error {
 // split returns the cells of a row, or nil if it ends inside quotes. Unquoted cells keep their spaces.
 func (t *table) split(text string) []string {
 	text += t.comma // an empty last cell shows that all quotes are closed
-	if strings.Contains(text, `"`) && slices.ContainsFunc(t.padding, func(p string) bool { return strings.Contains(t.comma+text, p) }) {
+	if t.cell != nil && strings.HasPrefix(text, ` "`) || slices.ContainsFunc(t.padding, func(p string) bool { return strings.Contains(text, p) }) {
 		text = t.cell.ReplaceAllString(text, "$1$2$3")
 	}
 	t.text.Reset(text)

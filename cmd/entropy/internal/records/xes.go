@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
 // xes converts a process mining log (IEEE 1849) to event envelopes. Each trace becomes a case, and each event's
@@ -28,7 +29,7 @@ type xes struct {
 }
 
 func newXES(l *lines, name string) (func() (Record, error), error) {
-	x := &xes{d: xml.NewDecoder(l), entity: "process:" + name, names: map[string]int{}}
+	x := &xes{d: xml.NewDecoder(textfile.LimitXML(l)), entity: "process:" + name, names: map[string]int{}}
 	x.d.CharsetReader = func(_ string, in io.Reader) (io.Reader, error) { return in, nil } // the input is already UTF-8
 	for {
 		token, err := x.d.Token()
