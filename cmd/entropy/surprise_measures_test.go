@@ -38,6 +38,7 @@ func TestMeasureGuesses(t *testing.T) {
 		{"finished_at,status", "END,success", "LATE,success", "", `time = started_at, step = none.*outcome = status, duration = from started_at to finished_at.*slower`, true},
 		{"finished_at,status", "END,success", "END,failed", "--time-column finished_at", `did not end well`, true},
 		{"duration_s", "  10N", " 50N", "", `it took 8.\d+ min`, true},
+		{"took_ns", "10N0000000", "50N0000000", "", `in nanoseconds.*it took 5(\.\d+)? s`, true},
 		{"elapsed", "10N", "50N", "", `unit of elapsed is unknown.* --duration-column elapsed --duration-unit UNIT`, false},
 		{"elapsed", "10N", "50N", "--duration-unit ms", `it took 50\d ms`, true},
 		{"elapsed", "10N", "50N", "--duration-unit weeks", `invalid --duration-unit`, false},

@@ -54,7 +54,12 @@ func boolToInt(b bool) int {
 	return 0
 }
 
-func (f *field) isTime() bool { return f.filled > 0 && 10*f.time >= 9*f.filled }
+// lengthNames matches columns whose numbers are no Unix times, even if they are as large, as nanoseconds are.
+var lengthNames = lazyregexp.New(`(?i)duration|latency|elapsed|took|dauer`)
+
+func (f *field) isTime() bool {
+	return f.filled > 0 && 10*f.time >= 9*f.filled && (!f.isNumber() || !lengthNames().MatchString(f.Name))
+}
 
 // repeats reports whether any value occurs more than once, which shows that the field is not a row number. A sample of
 // fewer than five values is too small to tell, so it counts as repeating.

@@ -86,7 +86,9 @@ func (f *eventFile) inherit(times *ingest.Times) columns {
 		take(&c.value, was["value"])
 	}
 	if column := l.field(c.duration); column != nil && c.duration == was["duration"] && column.isNumber() {
-		c.unit = cmp.Or(c.unit, was[unitFlag], column.unit(), when.Seconds) // a source keeps its unit
+		if c.unit = cmp.Or(c.unit, was[unitFlag]); !column.isTime() {
+			c.unit = cmp.Or(c.unit, column.unit(), when.Seconds) // as its stored events were read
+		}
 	}
 	if c.time != "" {
 		return c

@@ -29,7 +29,7 @@ var (
 	statusNames  = lazyregexp.New(`(?i)status|(^|[._ -])(state|stage|phase)$`)
 	outcomeWords = lazyregexp.New(
 		`(?i)^(ok|succe(ss|ssful|eded)|pass(ed)?|completed|done|fail(ed|ure)?|error|time(d)?[_ ]?out|cancell?ed|skipped|aborted|killed)$`)
-	durationNames = lazyregexp.New(`(?i)duration|latency|elapsed|run[._ -]?time|dauer|(^|[._ (-])(took|s|secs?|seconds|ms|millis|milliseconds)\)?$`)
+	durationNames = lazyregexp.New(`(?i)duration|latency|elapsed|run[._ -]?time|dauer|took|(^|[._ (-])(s|secs?|seconds|ms|millis|milliseconds)\)?$`)
 	rateNames     = lazyregexp.New(`(?i)(^|[._ -])per[._ -]`)
 	lastWord      = lazyregexp.New(`([A-Z]?[a-zµ]+|[A-Z]+)[)\]]?$`)
 	jobNames      = lazyregexp.New(`(?i)^(job|pipeline|workflow|dag|script|queue)([._ -]?name)?$`)
@@ -153,7 +153,7 @@ func (l *preview) guessRest(c *columns, given columns) {
 	for _, planned := range []bool{false, true} {
 		for i := range l.Fields {
 			f := &l.Fields[i]
-			named := f.Name == given.duration && (f.isTime() || f.numbers == 0 && (f.time > 0 || f.numericDates))
+			named := f.Name == given.duration && (given.unit == "" || !f.isNumber()) && (f.isTime() || f.numbers == 0 && (f.time > 0 || f.numericDates))
 			if f.isPlanned() == planned && (named || f.isTime() && (!l.headless || !f.isNumber()) && c.duration == "" && !isColumn(c.value) && changes(f)) {
 				l.span(c, f, given)
 			}
