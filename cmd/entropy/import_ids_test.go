@@ -25,7 +25,7 @@ func TestImportKeepsIDs(t *testing.T) {
 	} {
 		b, _, file := importBench(t, c.content, c.name)
 		var look struct{ Events []entropy.Event }
-		if b.run("import", "--look", "--time", "time", "-o", "json", file); json.Unmarshal([]byte(b.stdout.String()), &look) != nil {
+		if b.run("import", "--look", "--time", "time", "-o", "json", file); json.Unmarshal(b.stdout.Bytes(), &look) != nil {
 			t.Fatalf("%s: %s", c.name, b.stderr.String())
 		}
 		var ids []string

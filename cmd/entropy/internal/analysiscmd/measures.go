@@ -150,15 +150,7 @@ func isColumn(column string) bool { return column != "" && column != noColumn }
 func (l *preview) guessRest(c *columns, given columns) {
 	cases := l.used("case")
 	changes := func(f *field) bool { return f.Use == "" && f.filled > 0 && f.Values > 1 && f.varies(cases) == 1 }
-	for _, planned := range []bool{false, true} {
-		for i := range l.Fields {
-			f := &l.Fields[i]
-			named := f.Name == given.duration && (given.unit == "" || !f.isNumber()) && (f.isTime() || f.numbers == 0 && (f.time > 0 || f.numericDates))
-			if f.isPlanned() == planned && (named || f.isTime() && (!l.headless || !f.isNumber()) && c.duration == "" && !isColumn(c.value) && changes(f)) {
-				l.span(c, f, given)
-			}
-		}
-	}
+	l.guessSpan(c, given, changes)
 	for use, name := range map[string]*string{"step": &c.step, "outcome": &c.outcome} {
 		if f := l.used(use); f != nil && given.byUse()[use] == "" && l.isOrderStatus(c, f) {
 			f.Use, *name = "", ""
@@ -179,6 +171,20 @@ func (l *preview) guessRest(c *columns, given columns) {
 		c.unit = cmp.Or(c.unit, f.unit())
 	}
 	l.doubtUnused(c, given, changes)
+}
+
+// guessSpan looks for a second time column, and tries actual times before planned ones.
+func (l *preview) guessSpan(c *columns, given columns, changes func(*field) bool) {
+	for _, planned := range []bool{false, true} {
+		for i := range l.Fields {
+			f := &l.Fields[i]
+			named := f.Name == given.duration && (given.unit == "" || !f.isNumber()) && (f.isTime() || f.numbers == 0 && (f.time > 0 || f.numericDates))
+			detected := f.isTime() && (!l.headless || !f.isNumber()) && c.duration == "" && !isColumn(c.value) && changes(f)
+			if f.isPlanned() == planned && (named || detected) {
+				l.span(c, f, given)
+			}
+		}
+	}
 }
 
 // doubtUnused records a warning for each unassigned column that varies and could reveal a fault.
