@@ -21,7 +21,7 @@ func TestOverdue(t *testing.T) {
 		"a third for a month":     {func(day, n int) bool { return day/30 == 11 && n == 0 }, 30},
 		"always some":             {func(day, n int) bool { return day%10 == 0 && day < 385 && n == 0 }, 39},
 		"always some, lately all": {func(day, n int) bool { return day%10 == 0 && day < 300 && n == 0 || day/30 == 11 }, 120},
-		"all of a new supplier":   {func(int, int) bool { return true }, 1164},
+		"all of a new supplier":   {func(int, int) bool { return true }, 385 * perDay},
 	} {
 		a, now := New(Config{}), first.AddDate(0, 0, days)
 		var open []Observation

@@ -106,12 +106,12 @@ func TestStrangeValues(t *testing.T) {
 	}
 }
 
-// proves E-1: the attribute "value" is used only if it is a number. Any other type is ignored, without affecting the
+// proves E-1: the attribute "value" is used only if it holds a number. Anything else is ignored, without affecting the
 // rest of the event.
 func TestValueFromEvent(t *testing.T) {
 	for attrs, want := range map[string]Observation{
 		`{"value": 12.5}`:                      {Value: 12.5, Valued: true},
-		`{"value": "12.5", "latency_ms": 100}`: {Timed: true, Latency: 100 * time.Millisecond},
+		`{"value": "high", "latency_ms": 100}`: {Timed: true, Latency: 100 * time.Millisecond},
 		`{"value": null}`:                      {},
 		`{"value": 3, "duration_ms": 100}`:     {Timed: true, Latency: 100 * time.Millisecond, Value: 3, Valued: true},
 		`{"value": 1e999}`:                     {},
