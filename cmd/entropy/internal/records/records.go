@@ -4,7 +4,7 @@
 package records
 
 import (
-	"bytes"
+	"bufio"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -16,6 +16,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/internal/format/spreadsheet"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
@@ -60,26 +61,32 @@ type Options struct {
 
 // Reader reads records. Next returns io.EOF at the end.
 type Reader struct {
-	Format string // the given or detected format
+	Format   string // the given or detected format
+	Headless bool   // the file is a table without a header; its columns are column_1, column_2 and so on
 
-	about []string // notes on an unusual encoding or dialect
+	about []string // notes on an unusual dialect
 	next  func() (Record, error)
 }
 
 // Next returns the next record.
 func (r *Reader) Next() (Record, error) { return r.next() }
 
-// About describes anything unusual about the file's encoding or dialect, or returns "".
+// About describes anything unusual about the file's dialect, or returns "".
 func (r *Reader) About() string { return strings.Join(r.about, ", ") }
 
-// NewReader returns a Reader for the given input. It detects the format and encoding unless o specifies them.
+func (r *Reader) note(applies bool, text string) {
+	if applies {
+		r.about = append(r.about, text)
+	}
+}
+
+// NewReader returns a Reader for the given input. It detects the format unless o specifies it.
 func NewReader(in io.Reader, o Options) (*Reader, error) {
 	text, err := textfile.NewReader(in, textfile.Options{Encoding: o.Encoding, AnyBytes: true})
 	if err != nil {
 		return nil, err
 	}
-	l := newLines(text)
-	l.quiet = o.Quiet
+	l := &lines{in: bufio.NewReaderSize(text, 64<<10), n: 1, quiet: o.Quiet}
 	r := &Reader{}
 	format, known := Formats[strings.ToLower(o.Format)]
 	if o.Format != "" && !known {
@@ -88,14 +95,11 @@ func NewReader(in io.Reader, o Options) (*Reader, error) {
 	if o.Separator == "tab" || o.Separator == `\t` {
 		o.Separator = "\t"
 	}
-	if len(o.Separator) > 1 {
+	if len(o.Separator) > 1 || strings.ContainsAny(o.Separator, "\"\r\n\x00\ufffd") {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "invalid separator %q", o.Separator).WithHint("use one ASCII character, or tab")
 	}
 	if o.Separator != "" && format == "" {
 		format = CSV
-	}
-	if text.Encoding != "UTF-8" {
-		r.about = append(r.about, text.Encoding)
 	}
 	if r.Format = format; format == "" {
 		if r.Format, err = guess(l, o.Name); err != nil {
@@ -144,7 +148,8 @@ func guess(l *lines, name string) (string, error) {
 		return Syslog, nil
 	case named != "":
 		return named, nil
-	case len(sample) > 0 && findDialect(sample).width > 1:
+	}
+	if _, width := spreadsheet.Separator(strings.Join(sample, "\n"), len(sample), ""); width > 1 {
 		return CSV, nil
 	}
 	return "", entropy.Errorf(entropy.CodeInvalid, "cannot detect the format: the file begins with %.60q", first).WithHint("use --format csv, json, xes or syslog")
@@ -182,6 +187,3 @@ func notUTF8(line int, text []byte) Record {
 func tooLong(line int, text []byte, what string) Record {
 	return broken(line, text, "%s has more than %d bytes", what, MaxValue)
 }
-
-// trimmed removes surrounding white space and ASCII record separators.
-func trimmed(b []byte) []byte { return bytes.Trim(b, " \t\n\x1e") }

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -24,7 +25,7 @@ func all(t testing.TB, name, text string) (got []string, r *records.Reader) {
 	t.Helper()
 	r, err := records.NewReader(strings.NewReader(text), records.Options{Name: name, Now: now})
 	if err != nil {
-		return []string{"! " + err.Error()}, nil
+		return []string{"! " + entropy.AsError(err).Message}, nil
 	}
 	for {
 		rec, err := r.Next()
@@ -33,7 +34,7 @@ func all(t testing.TB, name, text string) (got []string, r *records.Reader) {
 		}
 		switch {
 		case err != nil:
-			return append(got, "! "+err.Error()), r
+			return append(got, "! "+entropy.AsError(err).Message), r
 		case rec.Wrong != "":
 			got = append(got, fmt.Sprintf("! %d: %s", rec.Line, rec.Wrong))
 		default:
@@ -48,29 +49,34 @@ func TestTables(t *testing.T) {
 		text string
 		want []string
 	}{
-		"plain":             {"a,b\n1,x\n", []string{`{"a":1,"b":"x"}`}},
-		"semicolons":        {"a;b\n50,5;x\n1.234,56;y\n-3;z\n", []string{`{"a":50.5,"b":"x"}`, `{"a":1234.56,"b":"y"}`, `{"a":-3,"b":"z"}`}},
-		"both marks":        {"a;b\n50,5;x\n50.5;y\n", []string{`{"a":"50,5","b":"x"}`, `{"a":50.5,"b":"y"}`}},
-		"thousands":         {"a,b\n\"1,234.50\",x\n\"1,234\",y\n", []string{`{"a":1234.50,"b":"x"}`, `{"a":1234,"b":"y"}`}},
-		"a list is text":    {"a,b\n\"1,234\",y\n", []string{`{"a":"1,234","b":"y"}`}},
-		"tabs":              {"a\tb\n1\t\"x\ty\"\n", []string{`{"a":1,"b":"x\ty"}`}},
-		"bars":              {"a|b|c\n1|2,3|4\n", []string{`{"a":1,"b":2.3,"c":4}`}},
-		"as Excel says":     {"sep=;\na;b\n1;2\n", []string{`{"a":1,"b":2}`}},
-		"titles":            {"Sales;;\n\nJanuary;;\na;b;c\n1;2;3\n;;\n", []string{`{"a":1,"b":2,"c":3}`}},
-		"quotes":            {"a,b\n\"say \"\"hi\"\"\",\"two\nlines\"\n", []string{`{"a":"say \"hi\"","b":"two\nlines"}`}},
-		"backslashes":       {"a,b\n\"say \\\"hi\\\"\",1\n\"x\",2\n", []string{`{"a":"say \"hi\"","b":1}`, `{"a":"x","b":2}`}},
-		"single quotes":     {"'a','b'\n'x,y',1\n'z',2\n", []string{`{"a":"x,y","b":1}`, `{"a":"z","b":2}`}},
-		"a bare quote":      {"a,b\n5\" pipe,1\n\"5\" pipe\",2\n", []string{`{"a":"5\" pipe","b":1}`, `{"a":"5\" pipe","b":2}`}},
-		"a quote left open": {"a,b\n\"x,1\ny,2\nz,3\n", []string{`{"a":"\"x","b":1}`, `{"a":"y","b":2}`, `{"a":"z","b":3}`}},
-		"doubled, unnamed":  {"n,n,,\n1,2,,\n3,4,5,\n", []string{`{"n":1,"n_2":2}`, `{"n":3,"n_2":4,"column_3":5}`}},
-		"short and long":    {"a,b,c\n1,2,3\n4,5\n6,7,8,9\n1,2,3,,\n", []string{`{"a":1,"b":2,"c":3}`, "! 3: the row has 2 cells, but the header has 3 columns", "! 4: the row has 4 cells, but the header has 3 columns", `{"a":1,"b":2,"c":3}`}},
-		"what is no number": {"a,b\n007,1e5\nNaN,+1\ninf,0x10\n", []string{`{"a":"007","b":"1e5"}`, `{"a":"NaN","b":"+1"}`, `{"a":"inf","b":"0x10"}`}},
-		"another encoding":  {"a,b\nM\xfcller,1\nx,2\n", []string{"! 2: the byte 0xFC is not UTF-8: specify the file's encoding, for example --encoding windows-1252", `{"a":"x","b":2}`}},
-		"one column":        {"a\n1\n2\n", []string{`{"a":1}`, `{"a":2}`}},
-		"spaces":            {"a, b\n1, 2\nx, \"y, z\"\n", []string{`{"a":1,"b":2}`, `{"a":"x","b":"y, z"}`}},
-		"from a chat":       {"```csv\na,b\n1,2\n```\n", []string{`{"a":1,"b":2}`}},
-		"a header alone":    {"a,b\n", nil},
-		"empty":             {"", nil},
+		"plain":                    {"a,b\n1,x\n", []string{`{"a":1,"b":"x"}`}},
+		"semicolons":               {"a;b\n50,5;x\n1.234,56;y\n-3;z\n", []string{`{"a":50.5,"b":"x"}`, `{"a":1234.56,"b":"y"}`, `{"a":-3,"b":"z"}`}},
+		"both marks":               {"a;b\n50,5;x\n50.5;y\n", []string{`{"a":"50,5","b":"x"}`, `{"a":50.5,"b":"y"}`}},
+		"thousands":                {"a,b\n\"1,234.50\",x\n\"1,234\",y\n", []string{`{"a":1234.50,"b":"x"}`, `{"a":1234,"b":"y"}`}},
+		"a list is text":           {"a,b\n\"1,234\",y\n", []string{`{"a":"1,234","b":"y"}`}},
+		"tabs":                     {"a\tb\n1\t\"x\ty\"\n", []string{`{"a":1,"b":"x\ty"}`}},
+		"bars":                     {"a|b|c\n1|2,3|4\n", []string{`{"a":1,"b":2.3,"c":4}`}},
+		"as Excel says":            {"sep=;\na;b\n1;2\n", []string{`{"a":1,"b":2}`}},
+		"titles":                   {"Sales;;\n\nJanuary;;\na;b;c\n1;2;3\n;;\n", []string{`{"a":1,"b":2,"c":3}`}},
+		"quotes":                   {"a,b\n\"say \"\"hi\"\"\",\"two\nlines\"\n", []string{`{"a":"say \"hi\"","b":"two\nlines"}`}},
+		"backslashes":              {"a,b\n\"say \\\"hi\\\"\",1\n\"x\",2\n", []string{"! line 2 is not quoted like standard CSV"}},
+		"single quotes":            {"'a','b'\n'x,y',1\n'z',2\n", []string{"! line 2 is not quoted like standard CSV"}},
+		"a path":                   {"a,b\n\"C:\\d\\\",1\n", []string{`{"a":"C:\\d\\","b":1}`}},
+		"carriage returns":         {"a,b\r1,2\r", []string{"! its lines end with carriage returns"}},
+		"UTF-16 without a mark":    {"a\x00,\x00b\x00\n\x00", []string{"! line 1 has zero bytes"}},
+		"no header":                {"2025-01-01,x\n2025-01-02,y\n", []string{`{"column_1":"2025-01-01","column_2":"x"}`, `{"column_1":"2025-01-02","column_2":"y"}`}},
+		"one row without a header": {"1735689600,5\n", []string{`{"column_1":1735689600,"column_2":5}`}},
+		"dates as names":           {"a,2025-01-01\nx,5\n", []string{`{"a":"x","2025-01-01":5}`}},
+		"a bare quote":             {"a,b\n5\" pipe,1\n\"5\" pipe\",2\n", []string{`{"a":"5\" pipe","b":1}`, `{"a":"5\" pipe","b":2}`}},
+		"a quote left open":        {"a,b\n\"x,1\ny,2\nz,3\n", []string{`{"a":"\"x","b":1}`, `{"a":"y","b":2}`, `{"a":"z","b":3}`}},
+		"doubled, unnamed":         {"n,n,,\n1,2,,\n3,4,5,\n", []string{`{"n":1,"n_2":2}`, `{"n":3,"n_2":4,"column_3":5}`}},
+		"short and long":           {"a,b,c\n1,2,3\n4,5\n6,7,8,9\n1,2,3,,\n", []string{`{"a":1,"b":2,"c":3}`, "! 3: the row has 2 cells, but the header has 3 columns", "! 4: the row has 4 cells, but the header has 3 columns", `{"a":1,"b":2,"c":3}`}},
+		"what is no number":        {"a,b\n007,1e5\nNaN,+1\ninf,0x10\n", []string{`{"a":"007","b":"1e5"}`, `{"a":"NaN","b":"+1"}`, `{"a":"inf","b":"0x10"}`}},
+		"another encoding":         {"a,b\nM\xfcller,1\nx,2\n", []string{"! 2: the byte 0xFC is not UTF-8: specify the file's encoding, for example --encoding windows-1252", `{"a":"x","b":2}`}},
+		"one column":               {"a\n1\n2\n", []string{`{"a":1}`, `{"a":2}`}},
+		"spaces":                   {"a, b\n1, 2\nx, \"y, z\"\n", []string{`{"a":1,"b":2}`, `{"a":"x","b":"y, z"}`}},
+		"a header alone":           {"a,b\n", nil},
+		"empty":                    {"", nil},
 	} {
 		if got, _ := all(t, "f.csv", c.text); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q\nwant %q", name, got, c.want)
@@ -120,19 +126,23 @@ func TestObjects(t *testing.T) {
 		text string
 		want []string
 	}{
-		"lines":         {"{\"a\":1}\n\n{\"a\":2}", []string{`{"a":1}`, `{"a":2}`}},
-		"a broken line": {"{\"a\":1}\n{\"a\":\n{\"a\":3}\n{\"b\":4}", []string{`{"a":1}`, "! 2: the object is not closed", `{"a":3}`, `{"b":4}`}},
-		"a cut text":    {"{\"a\":\"x\"}\n{\"a\":\"y\n{\"a\":\"z\"}\n{\"a\":\"z\"}\n", []string{`{"a":"x"}`, "! 2: the object is not closed", `{"a":"z"}`, `{"a":"z"}`}},
-		"a key twice":   {"{\"a\":1}\n{\"a\":1,\"a\":2}\n{\"a\":3}", []string{`{"a":1}`, "! 2: invalid JSON: a: it is given twice (offset 7)", `{"a":3}`}},
-		"a list":        {"[\n {\"a\":1},\n {\"a\":[2]}\n]\n", []string{`{"a":1}`, `{"a":[2]}`}},
-		"indented":      {"{\n  \"a\": \"}\",\n  \"b\": {\"c\": 1}\n}\n{\n\"a\": 2}", []string{"{\n  \"a\": \"}\",\n  \"b\": {\"c\": 1}\n}", "{\n\"a\": 2}"}},
-		"a tombstone":   {"{\"a\":1}\nnull\n", []string{`{"a":1}`, `null`}},
-		"a wrapper":     {`{"Records":[{"a":1},{"a":2}],"more":{"x":[1]}}`, []string{`{"a":1}`, `{"a":2}`}},
-		"an answer":     {"{\n\"total_count\": 2,\n\"jobs\": [\n{\"id\":1},\n{\"id\":2}\n]\n}\n", []string{`{"id":1}`, `{"id":2}`}},
-		"no wrapper":    {`{"order":1,"events":[{"a":1}]}`, []string{`{"order":1,"events":[{"a":1}]}`}},
-		"numbers":       {"{\"a\":1}\n{\"a\":1}\n5\n", []string{`{"a":1}`, `{"a":1}`, "! 3: it is not a JSON object"}},
-		"separators":    {"\x1e{\"a\":1}\n\x1e{\"a\":2}\n", []string{`{"a":1}`, `{"a":2}`}},
-		"deep":          {strings.Repeat(`{"a":`, 10_000) + "1" + strings.Repeat("}", 10_000), []string{"! 1: invalid JSON: " + strings.Repeat("a.", 64) + "a: it is nested too deeply (offset 325)"}},
+		"lines":            {"{\"a\":1}\n\n{\"a\":2}", []string{`{"a":1}`, `{"a":2}`}},
+		"a broken line":    {"{\"a\":1}\n{\"a\":\n{\"a\":3}\n{\"b\":4}", []string{`{"a":1}`, "! 2: invalid JSON: a: the JSON ends too early (offset 5)", `{"a":3}`, `{"b":4}`}},
+		"a cut text":       {"{\"a\":\"x\"}\n{\"a\":\"y\n{\"a\":\"z\"}\n{\"a\":\"z\"}\n", []string{`{"a":"x"}`, "! 2: invalid JSON: a: the JSON ends too early (offset 7)", `{"a":"z"}`, `{"a":"z"}`}},
+		"a key twice":      {"{\"a\":1}\n{\"a\":1,\"a\":2}\n{\"a\":3}", []string{`{"a":1}`, "! 2: invalid JSON: a: it is given twice (offset 7)", `{"a":3}`}},
+		"a list":           {"[\n {\"a\":1},\n {\"a\":[2]}\n]\n", []string{`{"a":1}`, `{"a":[2]}`}},
+		"indented":         {"{\n  \"a\": \"}\",\n  \"b\": {\"c\": 1}\n}\n{\n\"a\": 2}", []string{"{\n  \"a\": \"}\",\n  \"b\": {\"c\": 1}\n}", "{\n\"a\": 2}"}},
+		"a tombstone":      {"{\"a\":1}\nnull\n", []string{`{"a":1}`, `null`}},
+		"a wrapper":        {`{"Records":[{"a":1},{"a":2}],"more":{"x":[1]}}`, []string{`{"a":1}`, `{"a":2}`}},
+		"an answer":        {"{\n\"total_count\": 2,\n\"jobs\": [\n{\"id\":1},\n{\"id\":2}\n]\n}\n", []string{`{"id":1}`, `{"id":2}`}},
+		"no wrapper":       {`{"order":1,"events":[{"a":1}]}`, []string{`{"order":1,"events":[{"a":1}]}`}},
+		"numbers":          {"{\"a\":1}\n{\"a\":1}\n5\n", []string{`{"a":1}`, `{"a":1}`, "! 3: it is not a JSON object"}},
+		"separators":       {"\x1e{\"a\":1}\n\x1e{\"a\":2}\n", []string{`{"a":1}`, `{"a":2}`}},
+		"deep":             {strings.Repeat(`{"a":`, 20_000) + "1" + strings.Repeat("}", 20_000), []string{"! 1: invalid JSON: it is nested too deeply (offset 320)"}},
+		"a cut first line": {"{\"a\":\n{\"a\":2}\n", []string{"! 1: invalid JSON: a: the JSON ends too early (offset 5)", `{"a":2}`}},
+		"lines of a list": {"[\n{\"a\":1},\n{\n\"a\":1,\"a\":2},\n5,\n{\"a\" 1}]", []string{`{"a":1}`, "! 3: invalid JSON: a: it is given twice (offset 8)",
+			"! 5: it is not a JSON object", "! line 6: invalid JSON: invalid character '1' after object name (expecting ':')"}},
+		"a wrapper on each line": {"{\"jobs\":[{\"a\":1}]}\n{\"jobs\":[1]}\n{\"jobs\":[{\"a\":2}]}\n", []string{`{"a":1}`, `{"jobs":[1]}`, `{"a":2}`}},
 	} {
 		if got, _ := all(t, "f.json", c.text); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q\nwant %q", name, got, c.want)
