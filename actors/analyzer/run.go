@@ -54,6 +54,8 @@ const (
 	longQuantile = 0.95
 	// maxStreak limits the number of runs in a slowRuns.
 	maxStreak = 16
+	// batchRuns is the number of long runs in a row that are more than a hiccup, however close together they are.
+	batchRuns = 10
 	// fewRuns is the minimum number of earlier runs needed to test a run.
 	fewRuns = 8
 	// monthlyChance is the significance level for a monthly job's run: a third of its false alarm budget.
@@ -191,7 +193,7 @@ func (a *Analyzer) longRun(o *Observation, s *series, stated bool) {
 		limit = monthlyChance
 	}
 	infrequent := stated && r.took.PerDay(o.At) <= rareRuns
-	if infrequent {
+	if infrequent || stated && len(r.streak.took) >= batchRuns {
 		p = alone
 	}
 	if o.Latency <= e.P50+e.P50/4 || len(r.streak.took) >= maxStreak {

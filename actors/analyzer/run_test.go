@@ -118,7 +118,8 @@ func TestOneSlowRun(t *testing.T) {
 	for _, c := range []struct {
 		every      time.Duration
 		slow, want int
-	}{{time.Minute, 1, 0}, {time.Hour, 1, 0}, {time.Hour, 2, 0}, {time.Hour, 3, 1}, {oneDay, 1, 1}} {
+	}{{time.Minute, 1, 0}, {time.Hour, 1, 0}, {time.Hour, 2, 0}, {time.Hour, 3, 1}, {oneDay, 1, 1},
+		{50 * time.Millisecond, 5, 0}, {50 * time.Millisecond, 30, 1}} {
 		runs := lognormal(stat.NewRand(5), monday, 1000, c.every, 250, 0.25)
 		for i := range c.slow {
 			runs[900+i].Latency *= 20

@@ -26,7 +26,7 @@ func TestSurpriseOfFiles(t *testing.T) {
 	if err := os.WriteFile(file, []byte(table.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code := b.run("surprise", "--events", file); code != 0 || !strings.Contains(b.stdout.String(), "slower") || !strings.Contains(b.stdout.String(), "host:web1") {
+	if code := b.run("surprise", "--each", "--events", file); code != 0 || !strings.Contains(b.stdout.String(), "slower") || !strings.Contains(b.stdout.String(), "host:web1") {
 		t.Errorf("exit %d: %s%s", code, b.stdout.String(), b.stderr.String())
 	}
 	if code := b.run("surprise", "show", "host:web0", "served", "--events", file); code != 0 || !strings.Contains(b.stdout.String(), "served") {

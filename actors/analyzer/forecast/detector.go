@@ -15,7 +15,7 @@ const (
 	// shift's span is a day's values if those are fewer.
 	mostSpan = 16
 	// The limits are so many usual errors, times (values a day)^perRate, because more values have larger extremes.
-	jumpLimit, shiftLimit, perRate = 5, 3.1, 0.08
+	jumpLimit, shiftLimit, perRate = 5.2, 3.1, 0.08
 	// quietValues is the number of values within the limits, but at most a day's, after which a fault is a new one.
 	quietValues = 360
 	// hintSize is the share of the limit from which a value gives a hint, and endSize the one below which a fault can end.
@@ -51,7 +51,7 @@ func (m *Miss) away() float64 { return math.Abs(m.Value - m.Expected) }
 
 // Detector follows one series in fixed memory.
 type Detector struct {
-	// Hold is the longest that the forecasts are frozen during a fault. In a young series, it is a third of the age.
+	// Hold is how long the forecasts are frozen during a fault, once the series is a week old.
 	Hold time.Duration
 	// Muted postpones further alarms of the open episode.
 	Muted bool
@@ -61,6 +61,8 @@ type Detector struct {
 	gap         float64 // moving mean of the seconds between values
 	recent      float64 // moving mean of the values
 	interrupted bool    // recent is outdated
+	fractional  bool    // a value was not a whole number
+	negative    bool    // a value was below zero
 	usual       profile
 	jump, shift scale
 	newest      [mostSpan]sample // a ring
@@ -103,14 +105,18 @@ func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
 	hour := (at.Unix() + int64(offset)) / 3600
 	d.advance(at, x, hour)
 	f, perDay, usual := &d.fault, d.PerDay(), d.usual.at(hour)
+	unbounded := usual
+	if !d.negative {
+		usual = max(0, usual)
+	}
 	d.newest[d.n%mostSpan] = sample{at, usual, x - usual}
 	mean, step := d.mean(), x-d.recent
 
 	// A jump counts only in a fault's first values. A later one is the fault's end, or part of it.
 	early := !f.open || d.n-f.start < d.span()
 	strict, least := math.Pow(min(perDay, float64(d.n+1)), perRate), math.Abs(d.usual.level)/1000
-	jump := d.jump.judge(hour, step, jumpLimit*strict, least, true)
-	shift := d.shift.judge(hour, mean.excess, shiftLimit*strict, least, !f.open)
+	jump := d.jump.judge(hour, step, jumpLimit*strict, max(least, d.leastRise(step)), true)
+	shift := d.shift.judge(hour, mean.excess, shiftLimit*strict, max(least, d.leastRise(mean.excess)/float64(d.span())), !f.open)
 	if d.n < mostSpan {
 		jump, shift = verdict{lesson: step}, verdict{lesson: mean.excess}
 	} else if !early {
@@ -139,10 +145,10 @@ func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
 	}
 	if learning {
 		d.shift.learn(shift, perDay, youngShare)
-		d.usual.learn(hour, x-usual, perDay)
+		d.usual.learn(hour, x-unbounded, perDay)
 	}
 	if f.open {
-		d.fault.note(d.back(0), mean, shift.size, d.n)
+		f.note(d.n, d.back(0), mean, jump, shift)
 		if event == None {
 			event = d.follow(mean, shift.size)
 		}
@@ -158,11 +164,20 @@ func (d *Detector) advance(at time.Time, x float64, hour int64) {
 	} else {
 		d.gap += (at.Sub(d.last).Seconds() - d.gap) / min(float64(d.n), memory(d.PerDay()))
 	}
+	d.fractional, d.negative = d.fractional || x != math.Trunc(x), d.negative || x < 0
 	if d.last = at; d.interrupted {
 		d.recent, d.interrupted = x, false
 	}
 	d.jump.advance(hour)
 	d.shift.advance(hour)
+}
+
+// leastRise returns the least usual error for a rise: 1 for a count that has ever varied, because a rare one can be 2 or 3.
+func (d *Detector) leastRise(excess float64) float64 {
+	if excess <= 0 || d.fractional || d.jump.above == 0 {
+		return 0
+	}
+	return 1
 }
 
 // back returns the sample that came k values before the newest.

@@ -65,7 +65,7 @@ func TestLossesWithinTheRange(t *testing.T) {
 		alarmBy, endedBy int
 	}{
 		"an empty feed":            {feed, day, 91, 105, 0, 91, 105},
-		"half a feed":              {feed, day, 140, 154, 0.5, 140, 154},
+		"half a feed":              {feed, day, 70, 84, 0.5, 70, 84},
 		"a shop for eight hours":   {shop, time.Hour, 753, 761, 0, 756, 778},
 		"a shop for four days":     {shop, time.Hour, 753, 849, 0, 756, 866},
 		"a shop, minute by minute": {shop, time.Minute, 30*1440 + 600, 32*1440 + 600, 0, 30*1440 + 603, 32*1440 + 620},
@@ -96,7 +96,50 @@ func TestLastingChangeOfARhythm(t *testing.T) {
 func TestRelapseIsReported(t *testing.T) {
 	flat := func(int, time.Time) float64 { return 100 }
 	got := replay(1, monday, time.Minute, 5000, 5300, during(during(flat, 5000, 5001, 3), 5100, 5300, 2))
-	if fmt.Sprint(got) != fmt.Sprint([]said{{Alarm, 5000}, {Normal, 5016}, {Alarm, 5133}}) {
+	if fmt.Sprint(got) != fmt.Sprint([]said{{Alarm, 5000}, {Normal, 5016}, {Alarm, 5103}}) {
+		t.Error(got)
+	}
+}
+
+// exact observes a value every period, and returns the events without hints.
+func exact(every time.Duration, n int, value func(row int) float64) (all []said) {
+	d := &Detector{Hold: 21 * day}
+	for row := range n {
+		if event, _ := d.Observe(monday.Add(time.Duration(row)*every), value(row)); event > Hint {
+			all = append(all, said{event, row})
+		}
+	}
+	return all
+}
+
+// proves E-4: a gauge that is down three times in ten is not called normal until it stays up.
+func TestIntermittentFault(t *testing.T) {
+	for seed := range uint64(20) {
+		r := rand.New(rand.NewPCG(seed, 4))
+		got := exact(5*time.Minute, 4200, func(row int) float64 {
+			if row >= 2880 && row < 3744 && r.Float64() < 0.3 {
+				return 0
+			}
+			return 1
+		})
+		if len(got) != 2 || got[1].event != Normal || got[1].row < 3744 {
+			t.Errorf("seed %d: %v", seed, got)
+		}
+	}
+}
+
+// proves E-3: eight bad values of a weekly series are not adopted, so its recovery is no alarm.
+func TestRareValuesAreNotAdoptedEarly(t *testing.T) {
+	got := replay(1, monday, 7*day, 45, 70, during(func(int, time.Time) float64 { return 5e4 }, 45, 53, 0.5))
+	if fmt.Sprint(got) != fmt.Sprint([]said{{Alarm, 45}, {Normal, 53}}) {
+		t.Error(got)
+	}
+}
+
+// proves E-4: one or two errors on a day are normal for a count that is mostly zero, and ten are not.
+func TestRareCounts(t *testing.T) {
+	counts := map[int]float64{3: 1, 40: 1, 55: 2, 90: 1, 91: 2, 110: 10}
+	if got := exact(day, 111, func(row int) float64 { return counts[row] }); len(got) != 1 || got[0].row != 110 {
 		t.Error(got)
 	}
 }

@@ -1,25 +1,33 @@
 package forecast
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 const (
 	// worse is the factor by which an error must grow to raise another alarm.
 	worse = 3
 	// briefSpans is the number of spans for which a spike can keep a mean high.
 	briefSpans = 2
+	// lastingValues is the number of values far off that make a fault more than a blip.
+	lastingValues = 4
+	// pauseFactor is how many times longer than its longest pause an intermittent fault must be absent to end.
+	pauseFactor = 3
 )
 
 // fault is a run of unusual values, during which the forecasts are frozen. One that soon follows another is reported
 // only if it lasts or is much worse.
 type fault struct {
-	open, reported bool
-	settled        time.Time // once it has outlasted the hold, the forecasts learn it at least until then
-	since          time.Time // the time of its first value
-	start          int       // the number of its first miss
-	latest         Miss
-	excess         float64 // the mean error of its values
-	edge           float64 // the shift's limit, with the sign of the error that last exceeded it; 0 if none did
-	lost           float64 // the share of the usual value that was missing then, if that is positive
+	open, reported   bool
+	settled          time.Time // once it has outlasted the hold, the forecasts learn it at least until then
+	since            time.Time // the time of its first value
+	start            int       // the number of its first miss
+	latest           Miss
+	excess           float64 // the mean error of its values
+	edge             float64 // the shift's limit, with the sign of the error that last exceeded it; 0 if none did
+	lost             float64 // the share of the usual value that was missing then, if that is positive
+	far, calm, pause int     // its values that were far off, the good ones since the last of them, and the most such in between
 }
 
 func (f *fault) adopting() bool { return !f.settled.IsZero() }
@@ -43,28 +51,45 @@ func (d *Detector) missed(m *Miss) Event {
 		f.latest, report = *m, report || f.reported
 	}
 	d.faulty = d.n + 1
-	if report = report || !f.reported && !d.brief() && !f.adopting(); !report || f.reported && d.Muted {
+	if report = report || !f.reported && !f.adopting() && (f.far >= lastingValues-1 || !d.brief()); !report || f.reported && d.Muted {
 		return None
 	}
 	f.reported, d.alarm = true, *m
 	return Alarm
 }
 
-// note records the newest sample, which has the number n, and the mean with the size of its error.
-func (f *fault) note(newest, mean sample, size float64, n int) {
+// hold returns how long the forecasts stay frozen. In its first week, a series may only be showing its rhythm.
+func (d *Detector) hold() time.Duration {
+	if age := d.fault.since.Sub(d.first); age < weekHours*time.Hour {
+		return min(d.Hold, age/3)
+	}
+	return d.Hold
+}
+
+// isBack reports whether half of the lost share is back. Where little is usual, as at night, a loss is only a small error.
+func (f *fault) isBack(s sample) bool {
+	return f.lost <= 0 || s.usual > 0 && -s.excess/s.usual < f.lost/2
+}
+
+// note records the newest sample, which has the number n, and the mean of its span.
+func (f *fault) note(n int, newest, mean sample, jump, shift verdict) {
 	f.excess += (newest.excess - f.excess) / float64(n-f.start+1)
-	if size > 1 {
-		if f.edge, f.lost = mean.excess/size, 0; mean.usual > 0 {
+	if shift.size > 1 {
+		if f.edge, f.lost = mean.excess/shift.size, 0; mean.usual > 0 {
 			f.lost = -mean.excess / mean.usual
 		}
+	}
+	if math.Abs(newest.excess) > max(jump.plain, f.latest.away()/2) {
+		f.far, f.calm, f.pause = f.far+1, 0, max(f.pause, f.calm)
+	} else if f.isBack(newest) {
+		f.calm++
 	}
 }
 
 // follow ends or adopts the open fault when that is due.
 func (d *Detector) follow(mean sample, size float64) Event {
 	f := &d.fault
-	// Where little is usual, as at night or at the weekend, a loss is a small error. So half of the lost share must be back.
-	over := f.lost <= 0 || mean.usual > 0 && -mean.excess/mean.usual < f.lost/2
+	over := f.isBack(mean) && float64(f.calm) >= min(pauseFactor*float64(f.pause), quietValues)
 	if f.adopting() {
 		over = !d.last.Before(f.settled)
 	}
@@ -79,7 +104,7 @@ func (d *Detector) follow(mean sample, size float64) Event {
 			d.shift.learn(verdict{lesson: f.edge}, d.PerDay(), youngShare)
 		}
 		f.open = false
-	case !f.adopting() && !d.brief() && lasted >= min(d.Hold, f.since.Sub(d.first)/3):
+	case !f.adopting() && !d.brief() && d.n-f.start >= mostSpan && lasted >= d.hold():
 		event, f.settled = Adopted, d.last.Add(lasted/2)
 		d.usual.level += f.excess // otherwise the offsets of the next hours would learn it
 	default:

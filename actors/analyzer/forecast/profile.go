@@ -27,5 +27,5 @@ func (p *profile) learn(hour int64, excess, perDay float64) {
 	p.level, excess = p.level+part, excess-part
 	part = excess / min(day.n+1, 7*perHour)
 	day.value += part
-	week.value += (excess - part) / min(week.n+perHour, 3*perHour)
+	week.value += (excess - part) / min(week.n+perHour-1, 3*perHour)
 }

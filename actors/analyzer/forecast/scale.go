@@ -33,10 +33,10 @@ type scale struct {
 	spike        float64 // the error that a third of the recent days had
 }
 
-// verdict is an error divided by its limit, and the part of the error that may be learned.
+// verdict is an error divided by its limit, the limit without the allowance for peaks, and the part of the error that may be learned.
 type verdict struct {
-	size, lesson float64
-	regular      bool // it is beyond the limit, but usual for its hour
+	size, plain, lesson float64
+	regular             bool // it is beyond the limit, but usual for its hour
 }
 
 // peak returns the largest error from the first to the last of some hours ago.
@@ -78,7 +78,8 @@ func (s *scale) judge(hour int64, excess, times, least float64, excuse bool) ver
 	away, usual := math.Abs(excess), math.Sqrt(2*max(s.above, s.below))
 	peak := &s.peaks[index(hour, peakHours)]
 	*peak = max(*peak, away)
-	limit := times * max(usual, least, 1e-30)
+	plain := times * max(usual, least, 1e-30)
+	limit := plain
 	if excess > 0 && s.above >= spikyRatio*s.below {
 		limit = max(limit, spikyMargin*s.spike)
 	}
@@ -89,7 +90,7 @@ func (s *scale) judge(hour int64, excess, times, least float64, excuse bool) ver
 	if max(usual, least) > 0 && away > teach*limit { // a series of zeros has no scale yet
 		excess = math.Copysign(teach*limit, excess)
 	}
-	return verdict{min(away/limit, 1e9), excess, regular}
+	return verdict{min(away/limit, 1e9), plain, excess, regular}
 }
 
 // learn adds an error to an average over the given share of all errors, but no more than memory allows. It skips a
