@@ -54,7 +54,7 @@ const (
 	longQuantile = 0.95
 	// maxStreak limits the number of runs in a slowRuns.
 	maxStreak = 16
-	// batchRuns is the number of long runs in a row that are more than a hiccup, however close together they are.
+	// More than batchRuns long runs in a row are no hiccup, however close together they are.
 	batchRuns = 10
 	// fewRuns is the minimum number of earlier runs needed to test a run.
 	fewRuns = 8
@@ -180,7 +180,7 @@ func (a *Analyzer) testRun(o *Observation, s *series, stated, repeated bool) {
 	}
 }
 
-// longRun tests a run above the 95th percentile. Only a run of an infrequent series can raise an alarm alone, because a single
+// longRun tests a run above the 95th percentile. Only a run of an infrequent series or a slow batch can raise an alarm alone, because a single
 // slow request is common and harmless. Nor can one whose duration is the time since the previous step (stated is false): the
 // check for late steps has already tested that delay.
 func (a *Analyzer) longRun(o *Observation, s *series, stated bool) {
