@@ -38,21 +38,43 @@ func TestImportKeepsIDs(t *testing.T) {
 	}
 }
 
-// misreadInbox has an import that took a table's first row for its header.
-type misreadInbox struct{ *inbox }
+// usedInbox has one earlier import, of the source "runs".
+type usedInbox struct {
+	*inbox
 
-func (misreadInbox) Imports(context.Context, int64) ([]analysis.Import, error) {
-	return []analysis.Import{{ID: 7, Events: 1, Source: "runs", Columns: []string{"2025-01-01", "ok"}}}, nil
+	columns []string
+	mapping map[string]string
 }
 
-// The rows of such a table get new IDs, so it can only replace that import.
+func (u usedInbox) Imports(context.Context, int64) ([]analysis.Import, error) {
+	return []analysis.Import{{ID: 7, Events: 1, Source: "runs", Columns: u.columns, Mapping: u.mapping}}, nil
+}
+
+func (u usedInbox) dial(entropy.ClientConfig) (cli.Client, error) { return u, nil }
+
+// If an import took a table's first row for its header, the rows get new IDs, so the table can only replace that import.
 func TestImportOfAMisreadTable(t *testing.T) {
 	b, in, file := importBench(t, "2025-01-01,ok\n2025-01-02,ok\n", "runs.csv")
-	b.app.Dial = func(entropy.ClientConfig) (cli.Client, error) { return misreadInbox{in}, nil }
+	b.app.Dial = usedInbox{in, []string{"2025-01-01", "ok"}, nil}.dial
 	if code := b.run("import", "--time", "column_1", file); code != exitUsage || len(in.calls) > 0 || !strings.Contains(b.stderr.String(), "--replace 7") {
 		t.Errorf("exit %d after %d requests: %s", code, len(in.calls), b.stderr.String())
 	}
 	if code := b.run("import", "--time", "column_1", "--replace", "7", file); code != exitOK || len(in.calls[0]) != 2 {
+		t.Errorf("exit %d: %s", code, b.stderr.String())
+	}
+}
+
+// A source inherits only a unit that the user or the column's name has stated.
+func TestImportInheritsNoGuessedUnit(t *testing.T) {
+	b, in, file := importBench(t, "time,elapsed\n2025-01-01T02:00:00Z,1172\n", "runs.csv")
+	b.app.Dial = usedInbox{in, []string{"elapsed", "time"}, map[string]string{"time": "time", "duration": "elapsed"}}.dial
+	code := b.run("import", file)
+	for _, want := range []string{"earlier imports read it as seconds", "--replace ID", "runs.csv --duration-unit UNIT\n"} {
+		if code != exitUsage || len(in.calls) > 0 || !strings.Contains(b.stderr.String(), want) {
+			t.Errorf("exit %d after %d requests, want %q: %s", code, len(in.calls), want, b.stderr.String())
+		}
+	}
+	if code := b.run("import", file, "--duration-unit", "ms"); code != exitOK || !strings.Contains(b.stderr.String(), "elapsed (in milliseconds)") {
 		t.Errorf("exit %d: %s", code, b.stderr.String())
 	}
 }

@@ -45,6 +45,7 @@ type preview struct {
 
 	times     ingest.Times // the time settings, without those of --times
 	inherited string       // a note on the import whose mapping was inherited
+	unitless  bool         // that import has no unit for its duration
 
 	sample []records.Record // the first valid records
 	names  []string         // the fields' names, sorted

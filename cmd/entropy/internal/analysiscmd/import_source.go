@@ -12,7 +12,6 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
-	"github.com/entropy-fabric/entropy/internal/format/when"
 )
 
 // source returns the name that the file's series get: that of --source, or else the file's.
@@ -86,9 +85,7 @@ func (f *eventFile) inherit(times *ingest.Times) columns {
 		take(&c.value, was["value"])
 	}
 	if column := l.field(c.duration); column != nil && c.duration == was["duration"] && column.isNumber() {
-		if c.unit = cmp.Or(c.unit, was[unitFlag]); !column.isTime() {
-			c.unit = cmp.Or(c.unit, column.unit(), when.Seconds) // as its stored events were read
-		}
+		c.unit, l.unitless = cmp.Or(c.unit, was[unitFlag]), was[unitFlag] == ""
 	}
 	if c.time != "" {
 		return c

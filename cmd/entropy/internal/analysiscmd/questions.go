@@ -92,6 +92,9 @@ func (l *preview) askUnit(c columns) {
 	case c.unit != "" || c.from != "":
 	case l.asks("duration"):
 		l.ask(unitFlag, "its unit is unknown")
+	case l.unitless:
+		l.ask(unitFlag, "the unit of %s is unknown; earlier imports read it as seconds "+
+			"(if that was wrong, repeat each with --%s UNIT --replace ID; see entropy ledger imports ls)", c.duration, unitFlag)
 	case f != nil && f.isNumber():
 		l.ask(unitFlag, "the unit of %s is unknown", f.Name)
 	}
@@ -126,7 +129,7 @@ func (f *eventFile) completingFlags() (words []string) {
 		if l.asks(use) {
 			found[use] = "FIELD"
 		}
-		if given[use] == "" && found[use] != "" {
+		if given[use] == "" && found[use] != "" && l.inherited == "" { // --time would drop the inherited --times
 			words = append(words, "--"+use+f.o.suffix, found[use])
 		}
 	}
