@@ -175,11 +175,15 @@ func (l *preview) guessRest(c *columns, given columns) {
 
 // guessSpan looks for a second time column, and tries actual times before planned ones.
 func (l *preview) guessSpan(c *columns, given columns, changes func(*field) bool) {
+	first := l.used("time")
+	mayBeTime := func(f *field) bool { // beside a named column of dates, other numbers are no Unix times unless their name says so
+		return !f.isNumber() || !l.headless && (given.time == "" || timeNames().MatchString(f.Name) || first != nil && first.isNumber())
+	}
 	for _, planned := range []bool{false, true} {
 		for i := range l.Fields {
 			f := &l.Fields[i]
 			named := f.Name == given.duration && (given.unit == "" || !f.isNumber()) && (f.isTime() || f.numbers == 0 && (f.time > 0 || f.numericDates))
-			detected := f.isTime() && (!l.headless || !f.isNumber()) && c.duration == "" && !isColumn(c.value) && changes(f)
+			detected := f.isTime() && mayBeTime(f) && c.duration == "" && !isColumn(c.value) && changes(f)
 			if f.isPlanned() == planned && (named || detected) {
 				l.span(c, f, given)
 			}

@@ -33,6 +33,14 @@ func (f *field) isSuccessFlag() bool {
 	return f.Use == "" && f.filled > 0 && f.looksLikeOutcome() && booleanWords().MatchString(f.Examples[0])
 }
 
+// isUnexplainedNumber reports whether a field's numbers are taken for times or case IDs, although its name does not say so.
+func (f *field) isUnexplainedNumber() bool {
+	if f.Use == "case" {
+		return f.isNumber() && rank(f.Name, standardCases) == 0 && !idNames().MatchString(f.Name) && caseNames().FindString(f.Name) != f.Name
+	}
+	return f.isNumber() && (f.Use == "time" || f.Use == "duration" && f.isTime()) && !timeNames().MatchString(f.Name)
+}
+
 // fieldNames returns the names of the fields that match.
 func (l *preview) fieldNames(match func(*field) bool) (names []string) {
 	for i := range l.Fields {
@@ -58,8 +66,8 @@ func (l *preview) askRoles(given columns) {
 				others = slices.Insert(others, 0, chosen.Name)
 			}
 			l.ask(use, "the %s could be %s", use, cli.Shorten(strings.Join(others, " or "), 200))
-		case use == "time" && chosen != nil && chosen.isNumber() && !timeNames().MatchString(chosen.Name):
-			l.ask(use, "the numbers in %s could be the time", chosen.Name)
+		case chosen != nil && chosen.isUnexplainedNumber():
+			l.ask(use, "the numbers in %s may not be the %s", chosen.Name, use)
 		case use == "step" && chosen != nil && l.isPlain():
 			l.ask(use, "%s could be the step, but is often empty", chosen.Name)
 		}
@@ -78,7 +86,7 @@ func (l *preview) mayAlsoBe(use string, f *field) bool {
 	case use == "entity":
 		return (chosen == nil || chosen.Values == 1 && !l.orders) && l.isPlain() && f.isLabel()
 	case chosen != nil:
-		return f.Use == "" && f.rivalFor == use && (use != "value" || l.isPlain() && !l.orders)
+		return f.Use == "" && f.rivalFor == use && (use != "value" || l.isPlain() && !l.orders || l.asks("case"))
 	case use == "case":
 		return l.used("entity") == nil && f.mayBeCase()
 	default:
