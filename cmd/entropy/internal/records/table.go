@@ -98,13 +98,21 @@ func (t *table) checkSample(sample []string, width int) error {
 	return nil
 }
 
-// split returns the cells of a row, or nil if it ends inside quotes. Unquoted cells keep their spaces.
-func (t *table) split(text string) []string {
-	text += t.comma // an empty last cell shows that all quotes are closed
+// normalize returns a row as the parser needs it. It adds an empty last cell, which shows that all quotes are closed.
+func (t *table) normalize(text string) string {
+	if short := strings.TrimRight(text, "\r"); strings.HasSuffix(short, `"`) { // a file that was converted to CRLF twice
+		text = short
+	}
+	text += t.comma
 	if t.cell != nil && strings.HasPrefix(text, ` "`) || slices.ContainsFunc(t.padding, func(p string) bool { return strings.Contains(text, p) }) {
 		text = t.cell.ReplaceAllString(text, "$1$2$3")
 	}
-	t.text.Reset(text)
+	return text
+}
+
+// split returns the cells of a row, or nil if it ends inside quotes. Unquoted cells keep their spaces.
+func (t *table) split(text string) []string {
+	t.text.Reset(t.normalize(text))
 	cells, err := t.parser.Read()
 	if err != nil || cells[len(cells)-1] != "" {
 		return nil
@@ -134,6 +142,8 @@ func (t *table) header(width int) (titles int, headless bool, err error) {
 	for ; ; titles++ {
 		at, cells, err := t.read()
 		switch {
+		case errors.Is(err, io.EOF) && titles > 0:
+			return 0, false, entropy.Errorf(entropy.CodeInvalid, "no row names the columns").WithHint("add a header, or check the separator")
 		case errors.Is(err, io.EOF):
 			return 0, false, nil
 		case at.long:
@@ -179,8 +189,16 @@ func (t *table) setNames(cells []string) {
 	}
 }
 
-// read returns the text and the cells of the next row. If a row of several lines has the wrong number of cells, read
-// assumes a stray quote and uses only its first line.
+// joinsRows reports whether a text of several lines is badly quoted, and its last line is as wide as a row.
+func (t *table) joinsRows(text, last string, width int) bool {
+	strict := csv.NewReader(strings.NewReader(t.normalize(text)))
+	strict.Comma = t.parser.Comma
+	_, err := strict.Read()
+	return errors.Is(err, csv.ErrQuote) && len(t.plain(last)) >= width
+}
+
+// read returns the text and the cells of the next row. If a row of several lines has the wrong number of cells, or
+// would swallow other rows, read assumes a stray quote and uses only its first line.
 func (t *table) read() (at line, cells []string, err error) {
 	for err == nil && !at.long && isBlank(at.text) {
 		at, err = t.lines.next()
@@ -202,7 +220,7 @@ func (t *table) read() (at line, cells []string, err error) {
 			continue
 		}
 		if cells = t.split(string(text)); cells != nil {
-			if t.names != nil && len(cells) != len(t.names) && len(alone) == len(t.names) {
+			if t.names != nil && len(cells) != len(t.names) && len(alone) == len(t.names) || t.joinsRows(string(text), next.text, cmp.Or(len(t.names), len(alone))) {
 				break
 			}
 			return line{text: string(text), n: at.n}, cells, nil
