@@ -11,25 +11,41 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// lineFeeds is a [transform.Transformer] that converts CRLF to LF, and counts the lines.
+// lineFeeds is a [transform.Transformer] that converts CRLF to LF, and counts the lines. It converts a lone CR only if
+// the first line ends with one; in other files, that is part of a line.
 type lineFeeds struct {
 	transform.NopResetter
 
-	count int
+	count   int
+	returns bool // the first line ends with a lone CR
 }
+
+// maxReturns is how many carriage returns can precede a line feed. Each conversion to CRLF adds one.
+const maxReturns = 8
 
 // Transform implements [transform.Transformer].
 func (l *lineFeeds) Transform(dst, src []byte, atEOF bool) (written, read int, err error) {
 	if len(src) > len(dst) {
 		src, atEOF, err = src[:len(dst)], false, transform.ErrShortDst
 	}
-	if cut, found := bytes.CutSuffix(src, []byte("\r")); found && !atEOF { // a line feed may follow
-		if src = cut; err == nil {
+	if cut := bytes.TrimRight(src, "\r"); len(cut) < len(src) && !atEOF { // a line feed may follow
+		if src = src[:max(len(cut), len(src)-maxReturns)]; err == nil {
 			err = transform.ErrShortSrc
 		}
 	}
-	l.count += bytes.Count(src, []byte("\n"))
-	return copy(dst, bytes.ReplaceAll(src, []byte("\r\n"), []byte("\n"))), len(src), err
+	text := bytes.ReplaceAll(src, []byte("\r\n"), []byte("\n"))
+	if l.count == 0 {
+		first, _, ended := bytes.Cut(text, []byte("\n"))
+		if ended {
+			first = bytes.TrimRight(first, "\r")
+		}
+		l.returns = bytes.Contains(first, []byte("\r"))
+	}
+	if l.returns {
+		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
+	}
+	l.count += bytes.Count(text, []byte("\n"))
+	return copy(dst, text), len(src), err
 }
 
 // reader adds the line and a hint to the errors of decoded text.

@@ -1,4 +1,4 @@
-// Package textfile reads user-supplied text files. It handles byte order marks, named encodings, Windows line endings
+// Package textfile reads user-supplied text files. It handles byte order marks, named encodings, CRLF and CR line endings
 // and compression. Callers get UTF-8 with line feeds. Invalid UTF-8 causes an error that names the line.
 package textfile
 

@@ -67,7 +67,7 @@ func TestHoweverItWasSaved(t *testing.T) {
 		"gzip":                  {in: gzipped([]byte("\ufeff" + crlf))}, "gzip in two pieces": {in: append(gzipped([]byte(sample[:9])), gzipped([]byte(sample[9:]))...)}, "zstd": {in: z.EncodeAll([]byte(sample), nil)},
 		"Windows-1252": {in: cp1252, encoding: "cp1252", want: latin}, "named, and marked as another": {in: []byte("\ufeff" + sample), encoding: "latin1"},
 		"DOS": {in: []byte("M\x81ller"), encoding: "cp850", want: "Müller"}, "many lines": {in: []byte(strings.Repeat(crlf, 9999)), want: strings.Repeat(sample, 9999)},
-		"a return within a line": {in: []byte("10 %\r20 %\n"), want: "10 %\r20 %\n"}, "empty": {in: nil, want: "-"}, "a word": {in: []byte("BZhang\n"), want: "BZhang\n"},
+		"a return within a line": {in: []byte("\n10 %\r20 %\n"), want: "\n10 %\r20 %\n"}, "empty": {in: nil, want: "-"}, "a word": {in: []byte("BZhang\n"), want: "BZhang\n"},
 	} {
 		if c.want == "" {
 			c.want = sample
@@ -122,6 +122,25 @@ func TestPieces(t *testing.T) {
 		two, err2 := io.ReadAll(slow)
 		if want := strings.ReplaceAll(in, "\r\n", "\n"); err1 != nil || err2 != nil || one != want || string(two) != want {
 			t.Fatalf("%q: %q, %q, %v, %v", in, one, two, err1, err2)
+		}
+	}
+}
+
+// The end of the first line decides whether a carriage return alone ends a line, however the input is split across reads.
+func TestCarriageReturns(t *testing.T) {
+	for in, want := range map[string]string{
+		"a\rb\rc\r": "a\nb\nc\n", "a\r\rb\r\n": "a\n\nb\n", "a\r": "a\n", "a\r\r\nb\rc\r\r\n": "a\r\nb\rc\r\n",
+		strings.Repeat("\r", 9999): strings.Repeat("\n", 9999),
+	} {
+		long := strings.Repeat("x", 20) // NewReader reads the first bytes at once
+		for _, from := range []io.Reader{strings.NewReader(long + in), iotest.OneByteReader(strings.NewReader(long + in))} {
+			r, err := textfile.NewReader(from, textfile.Options{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, err := io.ReadAll(r); err != nil || string(got) != long+want {
+				t.Errorf("%.20q: %.40q, %v", in, got, err)
+			}
 		}
 	}
 }

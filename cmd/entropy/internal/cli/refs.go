@@ -76,7 +76,11 @@ func readRefs(a *App, args []string) ([]string, error) {
 			add(arg)
 			continue
 		}
-		lines := bufio.NewScanner(a.Stdin)
+		in, err := textfile.NewReader(a.Stdin, textfile.Options{})
+		if err != nil {
+			return nil, Usagef("cannot read standard input: %v", err)
+		}
+		lines := bufio.NewScanner(in)
 		for len(refs) <= maxRefs && lines.Scan() {
 			if s := strings.TrimSpace(lines.Text()); s != "" {
 				add(s)

@@ -62,7 +62,7 @@ func TestTables(t *testing.T) {
 		"backslashes":              {"a,b\n\"say \\\"hi\\\"\",1\n\"x\",2\n", []string{"! line 2 is not quoted like standard CSV"}},
 		"single quotes":            {"'a','b'\n'x,y',1\n'z',2\n", []string{"! line 2 is not quoted like standard CSV"}},
 		"a path":                   {"a,b\n\"C:\\d\\\",1\n", []string{`{"a":"C:\\d\\","b":1}`}},
-		"carriage returns":         {"a,b\r1,2\r", []string{"! its lines end with carriage returns"}},
+		"carriage returns":         {"a,b\r1,2\r", []string{`{"a":1,"b":2}`}},
 		"UTF-16 without a mark":    {"a\x00,\x00b\x00\n\x00", []string{"! line 1 has zero bytes"}},
 		"no header":                {"2025-01-01,x\n2025-01-02,y\n", []string{`{"column_1":"2025-01-01","column_2":"x"}`, `{"column_1":"2025-01-02","column_2":"y"}`}},
 		"one row without a header": {"1735689600,5\n", []string{`{"column_1":1735689600,"column_2":5}`}},

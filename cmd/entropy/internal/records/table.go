@@ -88,8 +88,6 @@ func (t *table) checkSample(sample []string, width int) error {
 		switch {
 		case i == 0 && strings.Contains(s, "\x00"):
 			return entropy.Errorf(entropy.CodeInvalid, "line 1 has zero bytes").WithHint("if the file is UTF-16, pass --encoding utf-16le or utf-16be")
-		case len(sample) == 1 && strings.Contains(strings.TrimSpace(s), "\r"):
-			return entropy.Errorf(entropy.CodeInvalid, "its lines end with carriage returns").WithHint(`convert them with: tr '\r' '\n' < FILE`)
 		case backslashQuote().MatchString(s), singleQuotes().MatchString(s) && len(t.plain(s)) > len(t.plain(sample[0])) && !strings.Contains(s, `"`):
 			return entropy.Errorf(entropy.CodeInvalid, "line %d is not quoted like standard CSV", t.lines.back[i].n).
 				WithHint(`export the table with double quotes around cells, and with "" for a quote inside one`)
