@@ -78,3 +78,15 @@ func TestImportInheritsNoGuessedUnit(t *testing.T) {
 		t.Errorf("exit %d: %s", code, b.stderr.String())
 	}
 }
+
+// A header that is not UTF-8 is refused, unless it was imported that way.
+func TestImportOfAnUndecodedHeader(t *testing.T) {
+	b, in, file := importBench(t, "time,W\xe4hrung\n2025-01-01T02:00:00Z,EUR\n", "runs.csv")
+	if code := b.run("import", "--time", "time", file); code != exitUsage || !strings.Contains(b.stderr.String(), "runs.csv --encoding windows-1252") {
+		t.Errorf("exit %d: %s", code, b.stderr.String())
+	}
+	b.app.Dial = usedInbox{in, []string{"W\ufffdhrung", "time"}, nil}.dial
+	if code := b.run("import", "--time", "time", file); code != exitOK {
+		t.Errorf("exit %d: %s", code, b.stderr.String())
+	}
+}

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrAmbiguous is in the error for a date whose day and month could be in either order.
-var ErrAmbiguous = errors.New("which is ambiguous: set times.first to day or month")
+var ErrAmbiguous = errors.New("which is ambiguous: use --times first=day or first=month (times.first in a rule)")
 
 // token is a run of digits or letters, or one other character.
 type token struct {
@@ -202,7 +202,7 @@ func century(y token) int {
 // short parses a numeric date that begins with the day or the month rather than the year.
 func (r *reading) short(a, b, c token, sep byte) error {
 	if len(c.text) != 4 && (len(c.text) != 2 || r.style.First == "" && sep != '.') {
-		return errors.New("whose year is not clear: set times.first to day or month, or times.format")
+		return errors.New("whose year is not clear: use --times first=day, first=month or format=FORMAT (times in a rule)")
 	}
 	r.year = century(c)
 	first, second := a.number(), b.number()
@@ -213,9 +213,9 @@ func (r *reading) short(a, b, c token, sep byte) error {
 	switch {
 	case first > 12 && second > 12: // invalid in either order
 	case first > 12 && order == MonthFirst:
-		return errors.New("which is not a valid date with the month first: check times.first")
+		return errors.New("which is not a valid date with the month first: check --times first (times.first in a rule)")
 	case second > 12 && order == DayFirst:
-		return errors.New("which is not a valid date with the day first: check times.first")
+		return errors.New("which is not a valid date with the day first: check --times first (times.first in a rule)")
 	case first > 12:
 		order = DayFirst
 	case second > 12:

@@ -25,6 +25,9 @@ func (f *eventFile) detect(all recordSeq) error {
 	if err := f.sample(all); err != nil {
 		return err
 	}
+	if err := f.checkHeader(); err != nil {
+		return err
+	}
 	head := f.look
 	if err := f.choose(); err != nil || f.piped || head.columns.time == "" {
 		return err

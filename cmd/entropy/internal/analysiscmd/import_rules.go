@@ -134,6 +134,9 @@ func (o *importOptions) register(s *pflag.FlagSet, with string) {
 
 // load checks the options and reads the rules file. It does so once, because that file may be a pipe.
 func (o *importOptions) load() error {
+	if o.columns.unit == noColumn {
+		o.columns.unit = ""
+	}
 	switch {
 	case o.config != nil:
 		return nil

@@ -163,9 +163,24 @@ func (f *eventFile) checkClear() error {
 	}
 	if l.asks(unitFlag) {
 		legend = append(legend, "UNIT with "+when.LengthUnits)
+		if l.asks("duration") {
+			legend[len(legend)-1] += " (none if the duration is none)"
+		}
 	}
 	return cli.Usagef("%s: %s", f.name, cli.Printable(strings.Join(l.reasons(), "; "))).
 		WithHint("replace %s, and run: %s", strings.Join(legend, " and "), cli.Printable(f.a.CommandWith(f.completingFlags())))
+}
+
+// checkHeader refuses a table whose header is not UTF-8, unless an import has such names: decoding them would change its rows' IDs.
+func (f *eventFile) checkHeader() error {
+	for _, name := range f.look.names {
+		imported := func(m analysis.Import) bool { return slices.Contains(m.Columns, name) }
+		if strings.Contains(name, "\ufffd") && f.format == records.CSV && f.o.encoding == "" && !slices.ContainsFunc(f.earlier, imported) {
+			return cli.Usagef("%s: the header is not UTF-8, in %.40q", f.name, name).
+				WithHint("name the file's encoding; for Windows-1252, run: %s", cli.Printable(f.a.CommandWith([]string{"--encoding", "windows-1252"})))
+		}
+	}
+	return nil
 }
 
 // misreadBy reports whether the file has no header, and an import of its source has a time as the name of a column.

@@ -101,7 +101,7 @@ func (f *offlineFlags) analyze(ctx context.Context, a *cli.App) (entropy.Entropy
 	}
 	if taken == 0 {
 		return nil, cli.Usagef("%s contains no valid events", strings.Join(f.files, ", ")).
-			WithHint("preview it with: entropy import --look FILE; then map its fields with --normalize")
+			WithHint("preview it with: entropy import --look FILE; then name its time with --time-column and --times, or map its fields with --normalize")
 	}
 	for _, list := range f.open {
 		o.Take(list)
