@@ -134,10 +134,13 @@ func (n *Normalizer) readDocument(item []byte, equal int, came time.Time) (o ana
 		}
 	}
 	if doc["event_type"] == nil || doc["entity_id"] == nil {
-		return o, false, errors.New("no rule matches it, and it is not an event envelope: event_type or entity_id is missing")
+		return o, false, ErrNoRule
 	}
 	return n.finish(doc, &n.style, item, equal)
 }
+
+// ErrNoRule is the error for a record that is neither matched by a rule nor an envelope.
+var ErrNoRule = errors.New("no rule matches it, and it is not an event envelope: event_type or entity_id is missing")
 
 // formerID names the event field that holds the ID that earlier releases gave the same record, for detecting
 // duplicates. It must be sent with the event, because "entropy import" applies rules on the client, so the server never

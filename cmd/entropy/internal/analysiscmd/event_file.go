@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"iter"
 	"os"
@@ -155,6 +156,8 @@ type rereadable interface {
 	io.ReaderAt
 }
 
+var errNoTime = errors.New("it has no time")
+
 // normalize maps one record. The argument equal is the number of identical records before it.
 func (f *eventFile) normalize(record []byte, equal int) (o analysis.Observation, kept bool, err error) {
 	o, kept, err = f.rules.NormalizeNext(record, equal, f.now)
@@ -162,6 +165,9 @@ func (f *eventFile) normalize(record []byte, equal int) (o analysis.Observation,
 		if exported, ok := readExported(record); ok {
 			return exported, true, nil
 		}
+	}
+	if errors.Is(err, ingest.ErrNoRule) && f.isTable() {
+		err = fmt.Errorf("%w in %s", errNoTime, f.look.columns.time)
 	}
 	if kept && f.o.source != "" && o.Event.Source.System != f.o.source {
 		err = setSource(&o, f.o.source)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -205,13 +206,26 @@ func (f *eventFile) chooseColumns() error {
 	if err := l.checkOrder(f.rules, f.now); err != nil || len(l.sample) == 0 || f.quiet != nil && f.format != records.CSV {
 		return err // the later objects of an open pipe may have other fields
 	}
-	if finished := slices.DeleteFunc(slices.Clone(l.sample), c.isUnfinished); len(finished) > 0 {
-		if _, _, err := f.normalize(finished[0].Data, 0); err != nil && f.understood() == 0 && !slices.ContainsFunc(finished, f.readsUnmeasured) {
-			return cmp.Or(unknown, error(cli.Usagef("%s: %v", f.name, err).
-				WithHint("describe the timestamp format with --times; see docs/analysis/importing-events.md")))
+	return cmp.Or(f.checkReadable(unknown), l.checkColumns(columns{measures: o.columns.measures}, o.suffix))
+}
+
+// checkReadable returns an error if the columns map no record of the sample. It prefers unknown, the error of a column flag.
+func (f *eventFile) checkReadable(unknown error) error {
+	finished := slices.DeleteFunc(slices.Clone(f.look.sample), f.look.columns.isUnfinished)
+	if len(finished) == 0 || f.understood() > 0 || slices.ContainsFunc(finished, f.readsUnmeasured) {
+		return nil
+	}
+	var err error
+	for _, rec := range finished {
+		if _, _, err = f.normalize(rec.Data, 0); !errors.Is(err, errNoTime) {
+			break
 		}
 	}
-	return l.checkColumns(columns{measures: o.columns.measures}, o.suffix)
+	if err == nil {
+		return nil
+	}
+	return cmp.Or(unknown, error(cli.Usagef("%s: %v", f.name, err).
+		WithHint("describe the times with --times, or name other columns than %s", cli.Printable(f.look.columns.String()))))
 }
 
 // assumptions describes the defaults that settle how the sample's times are read with the rules c.
