@@ -16,6 +16,7 @@ func TestImportKeepsIDs(t *testing.T) {
 	for _, c := range []struct{ name, content, ids string }{
 		{"plain.csv", "time,note,n\n2025-01-01T02:00:00Z,\"<a> \"\"b\"\" ü\",12.50\n2025-01-01T02:00:00Z,5\" pipe,007\n2025-01-01T02:00:00Z,5\" pipe,007\n", "13a0b21d0630 058ca62f58b3 873b68e40b5e"},
 		{"windows.csv", "\ufefftime,note\r\n2025-01-01T02:00:00Z,\"two\r\nlines\"\r\n2025-01-01T02:00:00Z,x\r\r\n", "3a7d4d176f75 b5d4a9ad627f"},
+		{"twice.csv", "time,n\r\r\n2025-01-01T02:00:00Z,\"x\"\r\r\n2025-01-02T02:00:00Z,\"\"\r\r\n", "69f51801a871 e662bc5bf5ff"},
 		{"german.csv", "Sales;;\ntime;amount;note\n2025-01-01T02:00:00Z;1.234,56;\n", "d9dda5b78f50"},
 		{"padded.tsv", "time\ttook_s\tcommand\n2025-01-01T02:00:00Z\t     2.005\t\"my prog\" x\n", "c9e706f6e973"},
 		{"spaces.csv", "time,a,b,c\n2025-01-01T02:00:00Z,  1,\"x\" ,y\n2025-01-01T02:00:00Z,  1, \"x,y\",z\n", "6b3a4c3588bf c9b6f6bbd3cc"},
@@ -50,6 +51,10 @@ func (u usedInbox) Imports(context.Context, int64) ([]analysis.Import, error) {
 	return []analysis.Import{{ID: 7, Events: 1, Source: "runs", Columns: u.columns, Mapping: u.mapping}}, nil
 }
 
+func (usedInbox) Ledger(context.Context, entropy.LedgerFilter) (analysis.LedgerPage, error) {
+	return analysis.LedgerPage{}, nil
+}
+
 func (u usedInbox) dial(entropy.ClientConfig) (cli.Client, error) { return u, nil }
 
 // If an import took a table's first row for its header, the rows get new IDs, so the table can only replace that import.
@@ -68,7 +73,7 @@ func TestImportOfAMisreadTable(t *testing.T) {
 func TestImportInheritsNoGuessedUnit(t *testing.T) {
 	b, in, file := importBench(t, "time,elapsed\n2025-01-01T02:00:00Z,1172\n", "runs.csv")
 	b.app.Dial = usedInbox{in, []string{"elapsed", "time"}, map[string]string{"time": "time", "duration": "elapsed"}}.dial
-	code := b.run("import", file)
+	code := b.run("import", "--entity", "none", file)
 	for _, want := range []string{"earlier imports read it as seconds", "--replace ID", "runs.csv --duration-unit UNIT\n"} {
 		if code != exitUsage || len(in.calls) > 0 || !strings.Contains(b.stderr.String(), want) {
 			t.Errorf("exit %d after %d requests, want %q: %s", code, len(in.calls), want, b.stderr.String())

@@ -71,7 +71,7 @@ func TestTables(t *testing.T) {
 		"a quote left open":        {"a,b\n\"x,1\ny,2\nz,3\n", []string{`{"a":"\"x","b":1}`, `{"a":"y","b":2}`, `{"a":"z","b":3}`}},
 		"a quote closed later":     {"a,b\n1,\"x\n2,y\n3,\"z\"\n", []string{`{"a":1,"b":"\"x"}`, `{"a":2,"b":"y"}`, `{"a":3,"b":"z"}`}},
 		"a quote in the header":    {"a,\"b\n1,\"x\"\n", []string{`{"a":1,"\"b":"x"}`}},
-		"CRLF twice":               {"\"a\",\"b\"\r\r\n\"x\",\"\"\r\r\n", []string{`{"a":"x","b":null}`}},
+		"CRLF twice":               {"\"a\",\"b\"\r\r\n\"x\",\"\"\r\r\n", []string{`{"\"a\"":"\"x\"","\"b\"":"\"\"\r"}`}},
 		"only titles":              {"x,,\ny,,\n", []string{"! no row names the columns"}},
 		"doubled, unnamed":         {"n,n,,\n1,2,,\n3,4,5,\n", []string{`{"n":1,"n_2":2}`, `{"n":3,"n_2":4,"column_3":5}`}},
 		"short and long":           {"a,b,c\n1,2,3\n4,5\n6,7,8,9\n1,2,3,,\n", []string{`{"a":1,"b":2,"c":3}`, "! 3: the row has 2 cells, but the header has 3 columns", "! 4: the row has 4 cells, but the header has 3 columns", `{"a":1,"b":2,"c":3}`}},

@@ -98,9 +98,6 @@ func (t *table) checkSample(sample []string, width int) error {
 
 // normalize returns a row as the parser needs it. It adds an empty last cell, which shows that all quotes are closed.
 func (t *table) normalize(text string) string {
-	if short := strings.TrimRight(text, "\r"); strings.HasSuffix(short, `"`) { // a file that was converted to CRLF twice
-		text = short
-	}
 	text += t.comma
 	if t.cell != nil && strings.HasPrefix(text, ` "`) || slices.ContainsFunc(t.padding, func(p string) bool { return strings.Contains(text, p) }) {
 		text = t.cell.ReplaceAllString(text, "$1$2$3")
@@ -187,12 +184,12 @@ func (t *table) setNames(cells []string) {
 	}
 }
 
-// joinsRows reports whether a text of several lines is badly quoted, and its last line is as wide as a row.
-func (t *table) joinsRows(text, last string, width int) bool {
+// misquoted reports whether a quoted cell of a row is not closed, or has a quote that is not doubled.
+func (t *table) misquoted(text string) bool {
 	strict := csv.NewReader(strings.NewReader(t.normalize(text)))
 	strict.Comma = t.parser.Comma
 	_, err := strict.Read()
-	return errors.Is(err, csv.ErrQuote) && len(t.plain(last)) >= width
+	return errors.Is(err, csv.ErrQuote)
 }
 
 // read returns the text and the cells of the next row. If a row of several lines has the wrong number of cells, or
@@ -217,8 +214,11 @@ func (t *table) read() (at line, cells []string, err error) {
 		if more, text = append(more, next), append(append(text, '\n'), next.text...); next.long || !strings.Contains(next.text, `"`) {
 			continue
 		}
+		if strings.Count(next.text, t.comma)+1 >= cmp.Or(len(t.names), len(alone)) && t.misquoted(string(text)) && t.misquoted(string(text)+`"`) {
+			break // the line is a row of its own
+		}
 		if cells = t.split(string(text)); cells != nil {
-			if t.names != nil && len(cells) != len(t.names) && len(alone) == len(t.names) || t.joinsRows(string(text), next.text, cmp.Or(len(t.names), len(alone))) {
+			if t.names != nil && len(cells) != len(t.names) && len(alone) == len(t.names) {
 				break
 			}
 			return line{text: string(text), n: at.n}, cells, nil
