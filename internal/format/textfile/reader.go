@@ -33,7 +33,10 @@ func (l *lineFeeds) Transform(dst, src []byte, atEOF bool) (written, read int, e
 			err = transform.ErrShortSrc
 		}
 	}
-	text := bytes.ReplaceAll(src, []byte("\r\n"), []byte("\n"))
+	text := src
+	if bytes.Contains(src, []byte("\r")) { // ReplaceAll always copies
+		text = bytes.ReplaceAll(src, []byte("\r\n"), []byte("\n"))
+	}
 	if l.count == 0 {
 		first, _, ended := bytes.Cut(text, []byte("\n"))
 		if ended {
