@@ -72,6 +72,7 @@ func TestTables(t *testing.T) {
 		"a quote closed later":     {"a,b\n1,\"x\n2,y\n3,\"z\"\n", []string{`{"a":1,"b":"\"x"}`, `{"a":2,"b":"y"}`, `{"a":3,"b":"z"}`}},
 		"a quote in the header":    {"a,\"b\n1,\"x\"\n", []string{`{"a":1,"\"b":"x"}`}},
 		"CRLF twice":               {"\"a\",\"b\"\r\r\n\"x\",\"\"\r\r\n", []string{`{"\"a\"":"\"x\"","\"b\"":"\"\"\r"}`}},
+		"CRLF twice, empty cells":  {"a,b\r\r\n1,\"\"\r\r\n2,\"\"\r\r\n", []string{`{"a":1,"b":"\"\"\r"}`, `{"a":2,"b":"\"\"\r"}`}},
 		"only titles":              {"x,,\ny,,\n", []string{"! no row names the columns"}},
 		"doubled, unnamed":         {"n,n,,\n1,2,,\n3,4,5,\n", []string{`{"n":1,"n_2":2}`, `{"n":3,"n_2":4,"column_3":5}`}},
 		"short and long":           {"a,b,c\n1,2,3\n4,5\n6,7,8,9\n1,2,3,,\n", []string{`{"a":1,"b":2,"c":3}`, "! 3: the row has 2 cells, but the header has 3 columns", "! 4: the row has 4 cells, but the header has 3 columns", `{"a":1,"b":2,"c":3}`}},
@@ -84,6 +85,21 @@ func TestTables(t *testing.T) {
 	} {
 		if got, _ := all(t, "f.csv", c.text); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q\nwant %q", name, got, c.want)
+		}
+	}
+}
+
+// Each row yields a record, valid or not, with any mixture of quotes and line endings.
+func TestNoRowVanishes(t *testing.T) {
+	r := rand.New(rand.NewPCG(7, 8))
+	cells := []string{`x`, `"x"`, `""`, `"x,y"`}
+	for range 2000 {
+		text, rows := "a,b,c\n", 2+r.IntN(4)
+		for range rows {
+			text += "a," + cells[r.IntN(len(cells))] + "," + cells[r.IntN(len(cells))] + []string{"\n", "\r\n", "\r\r\n"}[r.IntN(3)]
+		}
+		if got, _ := all(t, "f.csv", text); len(got) != rows {
+			t.Fatalf("%q: %q", text, got)
 		}
 	}
 }

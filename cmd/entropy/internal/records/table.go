@@ -1,6 +1,7 @@
 package records
 
 import (
+	"bufio"
 	"cmp"
 	"encoding/csv"
 	"encoding/json"
@@ -32,6 +33,7 @@ type table struct {
 	lines  *lines
 	comma  string
 	text   strings.Reader // the row that parser reads
+	in     *bufio.Reader  // the parser's buffer
 	parser *csv.Reader
 
 	padding []string       // signs of spaces around a quoted cell, which the parser does not skip
@@ -53,7 +55,8 @@ func (r *Reader) csv(l *lines, sep string) error {
 	sample := l.peek(sampleRows)
 	comma, width := spreadsheet.Separator(strings.Join(sample, "\n"), sampleRows, sep)
 	t := &table{lines: l, comma: string(comma)}
-	t.parser = csv.NewReader(&t.text)
+	t.in = bufio.NewReader(&t.text)
+	t.parser = csv.NewReader(t.in)
 	t.parser.Comma, t.parser.FieldsPerRecord, t.parser.LazyQuotes = comma, -1, true
 	if comma != ' ' {
 		t.padding = []string{t.comma + ` "`, `" ` + t.comma, `  "`, `"  `}
@@ -108,8 +111,9 @@ func (t *table) normalize(text string) string {
 // split returns the cells of a row, or nil if it ends inside quotes. Unquoted cells keep their spaces.
 func (t *table) split(text string) []string {
 	t.text.Reset(t.normalize(text))
+	t.in.Reset(&t.text)
 	cells, err := t.parser.Read()
-	if err != nil || cells[len(cells)-1] != "" {
+	if err != nil || cells[len(cells)-1] != "" || t.in.Buffered()+t.text.Len() > 0 { // the last: the text has several rows
 		return nil
 	}
 	return cells[:len(cells)-1]
@@ -206,6 +210,9 @@ func (t *table) read() (at line, cells []string, err error) {
 	}
 	var more []line
 	alone, text := t.plain(at.text), []byte(at.text)
+	if short, found := strings.CutSuffix(at.text, "\r"); found && t.split(short) != nil { // the file was converted to CRLF twice
+		return at, alone, nil
+	}
 	for len(more) < maxRow-1 && len(text) < MaxValue {
 		next, err := t.lines.next()
 		if err != nil {
