@@ -15,7 +15,9 @@ const (
 	// shift's span is a day's values if those are fewer.
 	mostSpan = 16
 	// The limits are so many usual errors, times (values a day)^perRate, because more values have larger extremes.
-	jumpLimit, shiftLimit, perRate = 5.2, 3.1, 0.08
+	jumpLimit, shiftLimit, perRate = 5.2, 3, 0.08
+	// wholeValues is the number of whole numbers that must be off by 1 to be unusual.
+	wholeValues = 3
 	// quietValues is the number of values within the limits, but at most a day's, after which a fault is a new one.
 	quietValues = 360
 	// hintSize is the share of the limit from which a value gives a hint, and endSize the one below which a fault can end.
@@ -51,7 +53,7 @@ func (m *Miss) away() float64 { return math.Abs(m.Value - m.Expected) }
 
 // Detector follows one series in fixed memory.
 type Detector struct {
-	// Hold is how long the forecasts are frozen during a fault, once the series is a week old.
+	// Hold is how long the forecasts are frozen during a fault, once the series is a few days old.
 	Hold time.Duration
 	// Muted postpones further alarms of the open episode.
 	Muted bool
@@ -115,8 +117,8 @@ func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
 	// A jump counts only in a fault's first values. A later one is the fault's end, or part of it.
 	early := !f.open || d.n-f.start < d.span()
 	strict, least := math.Pow(min(perDay, float64(d.n+1)), perRate), math.Abs(d.usual.level)/1000
-	jump := d.jump.judge(hour, step, jumpLimit*strict, max(least, d.leastRise(step)), true)
-	shift := d.shift.judge(hour, mean.excess, shiftLimit*strict, max(least, d.leastRise(mean.excess)/float64(d.span())), !f.open)
+	jump := d.jump.judge(hour, step, jumpLimit*strict, least, d.rounding(1), true)
+	shift := d.shift.judge(hour, mean.excess, shiftLimit*strict, least, d.rounding(max(d.span(), d.run())), !f.open)
 	if d.n < mostSpan {
 		jump, shift = verdict{lesson: step}, verdict{lesson: mean.excess}
 	} else if !early {
@@ -125,7 +127,7 @@ func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
 
 	miss = Miss{At: at, Since: at, Value: x, Expected: d.recent, Size: jump.size, Jump: true}
 	if shift.size > min(1, jump.size) && (x-usual)*mean.excess > 0 {
-		miss = Miss{At: at, Since: d.began(), Value: x, Expected: usual, Size: max(shift.size, jump.size)}
+		miss = Miss{At: at, Since: d.back(d.run() - 1).at, Value: x, Expected: usual, Size: max(shift.size, jump.size)}
 	}
 	switch {
 	case miss.Size > 1:
@@ -136,11 +138,13 @@ func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
 	if miss.Size > hintSize {
 		d.hinted = d.n + 1
 	}
-	learning := !f.open || f.adopting()
+	// In an infrequent series of whole numbers, only the next values tell whether this one begins a fault.
+	undecided := d.span() < wholeValues && shift.size <= 1 && shift.plain > 0 && math.Abs(mean.excess) > shift.plain && !shift.regular
+	learning := !f.open && !undecided || f.adopting()
 	if early || learning {
 		d.recent += jump.lesson / float64(min(d.n+1, mostSpan))
 	}
-	if learning || f.start == d.n { // a fault is one jump, however many values it has
+	if learning || f.open && f.start == d.n { // a fault is one jump, however many values it has
 		d.jump.learn(jump, perDay, 1)
 	}
 	if learning {
@@ -168,16 +172,17 @@ func (d *Detector) advance(at time.Time, x float64, hour int64) {
 	if d.last = at; d.interrupted {
 		d.recent, d.interrupted = x, false
 	}
-	d.jump.advance(hour)
-	d.shift.advance(hour)
+	d.jump.advance(hour, d.gap/3600)
+	d.shift.advance(hour, d.gap/3600)
 }
 
-// leastRise returns the least usual error for a rise: 1 for a count that has ever varied, because a rare one can be 2 or 3.
-func (d *Detector) leastRise(excess float64) float64 {
-	if excess <= 0 || d.fractional || d.jump.above == 0 {
+// rounding returns the least limit for a mean of n values. Whole numbers must be off by about wholeValues in all, because a
+// rounded value or a rare count is often off by 1 or 2.
+func (d *Detector) rounding(n int) float64 {
+	if d.fractional {
 		return 0
 	}
-	return 1
+	return (wholeValues - 0.5) / float64(n)
 }
 
 // back returns the sample that came k values before the newest.
@@ -193,13 +198,13 @@ func (d *Detector) mean() (m sample) {
 	return sample{usual: m.usual / float64(span), excess: m.excess / float64(span)}
 }
 
-// began returns the time since which the values have been at least half as far off as the newest.
-func (d *Detector) began() time.Time {
+// run returns how many values in a row have been at least half as far off as the newest.
+func (d *Detector) run() int {
 	k := 1
 	for k < mostSpan && d.back(k).excess/d.back(0).excess >= 0.5 {
 		k++
 	}
-	return d.back(k - 1).at
+	return k
 }
 
 // calmSince reports whether enough values have followed the first count of them for a miss to be a new fault.

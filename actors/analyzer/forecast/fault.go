@@ -14,6 +14,7 @@ const (
 	lastingValues = 4
 	// pauseFactor is how many times longer than its longest pause an intermittent fault must be absent to end.
 	pauseFactor = 3
+	youngAge    = 48 * time.Hour
 )
 
 // fault is a run of unusual values, during which the forecasts are frozen. One that soon follows another is reported
@@ -26,7 +27,7 @@ type fault struct {
 	latest           Miss
 	excess           float64 // the mean error of its values
 	edge             float64 // the shift's limit, with the sign of the error that last exceeded it; 0 if none did
-	lost             float64 // the share of the usual value that was missing then, if that is positive
+	lost             float64 // the largest share of the usual value that was missing; 0 unless the values are too low
 	far, calm, pause int     // its values that were far off, the good ones since the last of them, and the most such in between
 }
 
@@ -44,7 +45,7 @@ func (d *Detector) missed(m *Miss) Event {
 		*f = fault{open: true, since: m.Since, start: d.n, latest: *m}
 		report = report || d.calmSince(d.faulty)
 	case m.Above() == f.latest.Above():
-		if m.Since = f.latest.Since; report || m.away() >= f.latest.away()/worse { // a mean stays high after its spike
+		if m.Since = f.latest.Since; report || m.away() >= f.latest.away()/worse || f.latest.At.Before(d.back(d.span()-1).at) { // a mean stays high after its spike
 			f.latest = *m
 		}
 	case report || !m.Jump: // the values have crossed to the other side
@@ -58,38 +59,42 @@ func (d *Detector) missed(m *Miss) Event {
 	return Alarm
 }
 
-// hold returns how long the forecasts stay frozen. In its first week, a series may only be showing its rhythm.
+// hold returns how long the forecasts stay frozen. In its first days, a series may only be showing its daily rhythm.
 func (d *Detector) hold() time.Duration {
-	if age := d.fault.since.Sub(d.first); age < weekHours*time.Hour {
+	if age := d.fault.since.Sub(d.first); age < youngAge {
 		return min(d.Hold, age/3)
 	}
 	return d.Hold
 }
 
-// isBack reports whether half of the lost share is back. Where little is usual, as at night, a loss is only a small error.
-func (f *fault) isBack(s sample) bool {
-	return f.lost <= 0 || s.usual > 0 && -s.excess/s.usual < f.lost/2
+// wouldShow reports whether a forecast is large enough to show the fault. Where little is usual, as at night, a loss is
+// only a small error.
+func (f *fault) wouldShow(s sample) bool {
+	return f.lost <= 0 || s.usual*f.lost >= 0.75*math.Abs(f.edge)
 }
 
 // note records the newest sample, which has the number n, and the mean of its span.
 func (f *fault) note(n int, newest, mean sample, jump, shift verdict) {
 	f.excess += (newest.excess - f.excess) / float64(n-f.start+1)
 	if shift.size > 1 {
-		if f.edge, f.lost = mean.excess/shift.size, 0; mean.usual > 0 {
-			f.lost = -mean.excess / mean.usual
+		if f.edge = mean.excess / shift.size; f.edge > 0 {
+			f.lost = 0
+		} else if mean.usual > 0 {
+			f.lost = max(f.lost, -mean.excess/mean.usual)
 		}
 	}
-	if math.Abs(newest.excess) > max(jump.plain, f.latest.away()/2) {
-		f.far, f.calm, f.pause = f.far+1, 0, max(f.pause, f.calm)
-	} else if f.isBack(newest) {
+	switch away := math.Abs(newest.excess); {
+	case away <= f.latest.away()/2 && f.wouldShow(newest):
 		f.calm++
+	case away > max(jump.plain, f.latest.away()/2):
+		f.far, f.calm, f.pause = f.far+1, 0, max(f.pause, f.calm)
 	}
 }
 
 // follow ends or adopts the open fault when that is due.
 func (d *Detector) follow(mean sample, size float64) Event {
 	f := &d.fault
-	over := f.isBack(mean) && float64(f.calm) >= min(pauseFactor*float64(f.pause), quietValues)
+	over := f.wouldShow(mean) && float64(f.calm) >= min(pauseFactor*float64(f.pause), quietValues)
 	if f.adopting() {
 		over = !d.last.Before(f.settled)
 	}

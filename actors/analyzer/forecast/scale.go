@@ -33,7 +33,7 @@ type scale struct {
 	spike        float64 // the error that a third of the recent days had
 }
 
-// verdict is an error divided by its limit, the limit without the allowance for peaks, and the part of the error that may be learned.
+// verdict is an error divided by its limit, the limit by the usual error alone, and the part of the error that may be learned.
 type verdict struct {
 	size, plain, lesson float64
 	regular             bool // it is beyond the limit, but usual for its hour
@@ -47,8 +47,8 @@ func (s *scale) peak(from, to int64) (most float64) {
 	return most
 }
 
-// advance starts a new hour, unless it has begun or the clocks have gone back.
-func (s *scale) advance(hour int64) {
+// advance starts a new hour, unless it has begun or the clocks have gone back. The values are gap hours apart.
+func (s *scale) advance(hour int64, gap float64) {
 	if s.n == 0 {
 		s.first, s.hour = hour, hour
 	}
@@ -59,8 +59,12 @@ func (s *scale) advance(hour int64) {
 		s.peaks[index(h, peakHours)] = 0
 	}
 	s.hour = hour
-	around := func(ago int64) float64 { return s.peak(ago-1, ago+1) }
-	s.regular = max(min(around(24), around(48)), min(around(weekHours), around(2*weekHours)))
+	s.regular = 0
+	for _, period := range []int64{24, weekHours} {
+		if gap < 0.75*float64(period) { // otherwise the same error twice is a shift, and no rhythm
+			s.regular = max(s.regular, min(s.peak(period-1, period+1), s.peak(2*period-1, 2*period+1)))
+		}
+	}
 	if days := min(peakDays, (hour-s.first)/24); days >= 2 {
 		var peaks [peakDays]float64
 		for day := range days {
@@ -72,14 +76,14 @@ func (s *scale) advance(hour int64) {
 	}
 }
 
-// judge compares an error with so many usual errors, each of which counts as at least least. The usual error is taken on
-// the side where errors are larger. If excuse is set, regular errors are within the limit.
-func (s *scale) judge(hour int64, excess, times, least float64, excuse bool) verdict {
+// judge compares an error with so many usual errors, each of which counts as at least least, or else with floor. The usual
+// error is taken on the side where errors are larger. If excuse is set, regular errors are within the limit.
+func (s *scale) judge(hour int64, excess, times, least, floor float64, excuse bool) verdict {
 	away, usual := math.Abs(excess), math.Sqrt(2*max(s.above, s.below))
 	peak := &s.peaks[index(hour, peakHours)]
 	*peak = max(*peak, away)
 	plain := times * max(usual, least, 1e-30)
-	limit := plain
+	limit := max(plain, floor)
 	if excess > 0 && s.above >= spikyRatio*s.below {
 		limit = max(limit, spikyMargin*s.spike)
 	}
@@ -87,7 +91,7 @@ func (s *scale) judge(hour int64, excess, times, least float64, excuse bool) ver
 	if most := regularMargin * s.regular; excuse && most > limit {
 		regular, limit = away > limit && away <= most, most
 	}
-	if max(usual, least) > 0 && away > teach*limit { // a series of zeros has no scale yet
+	if max(usual, least, floor) > 0 && away > teach*limit { // a series of zeros has no scale yet
 		excess = math.Copysign(teach*limit, excess)
 	}
 	return verdict{min(away/limit, 1e9), plain, excess, regular}
