@@ -16,8 +16,8 @@ const (
 	mostSpan = 16
 	// The limits are so many usual errors, times (values a day)^perRate, because more values have larger extremes.
 	jumpLimit, shiftLimit, perRate = 5.2, 3, 0.08
-	// wholeValues is the number of whole numbers that must be off by 1 to be unusual.
-	wholeValues = 3
+	// leastUnits is the sum of errors, in the series' smallest steps, that values need to be unusual.
+	leastUnits = 3
 	// quietValues is the number of values within the limits, but at most a day's, after which a fault is a new one.
 	quietValues = 360
 	// hintSize is the share of the limit from which a value gives a hint, and endSize the one below which a fault can end.
@@ -59,12 +59,13 @@ type Detector struct {
 	Muted bool
 
 	n           int
-	first, last time.Time
-	gap         float64 // moving mean of the seconds between values
-	recent      float64 // moving mean of the values
-	interrupted bool    // recent is outdated
-	fractional  bool    // a value was not a whole number
-	negative    bool    // a value was below zero
+	first, last time.Time // first is reset when a fault is adopted
+	gap         float64   // moving mean of the seconds between values
+	recent      float64   // moving mean of the values
+	interrupted bool      // recent is outdated
+	previous    float64   // the value before the newest
+	unit        float64   // the smallest change between two values, but at most 1
+	negative    bool      // a value was below zero
 	usual       profile
 	jump, shift scale
 	newest      [mostSpan]sample // a ring
@@ -138,9 +139,9 @@ func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
 	if miss.Size > hintSize {
 		d.hinted = d.n + 1
 	}
-	// In an infrequent series of whole numbers, only the next values tell whether this one begins a fault.
-	undecided := d.span() < wholeValues && shift.size <= 1 && shift.plain > 0 && math.Abs(mean.excess) > shift.plain && !shift.regular
-	learning := !f.open && !undecided || f.adopting()
+	// If only the rounding excuses an error, the next values tell whether it begins a fault.
+	undecided := !f.open && shift.plain > 0 && math.Abs(mean.excess) > shift.plain && !shift.regular
+	learning := !f.open && (!undecided || d.span() >= leastUnits) || f.adopting()
 	if early || learning {
 		d.recent += jump.lesson / float64(min(d.n+1, mostSpan))
 	}
@@ -149,6 +150,8 @@ func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
 	}
 	if learning {
 		d.shift.learn(shift, perDay, youngShare)
+	}
+	if learning && !undecided {
 		d.usual.learn(hour, x-unbounded, perDay)
 	}
 	if f.open {
@@ -164,11 +167,14 @@ func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
 // advance notes the time of a value.
 func (d *Detector) advance(at time.Time, x float64, hour int64) {
 	if d.n == 0 {
-		d.first, d.usual.level, d.interrupted = at, x, true
+		d.first, d.usual.level, d.previous, d.unit, d.interrupted = at, x, x, 1, true
 	} else {
 		d.gap += (at.Sub(d.last).Seconds() - d.gap) / min(float64(d.n), memory(d.PerDay()))
 	}
-	d.fractional, d.negative = d.fractional || x != math.Trunc(x), d.negative || x < 0
+	if x != d.previous {
+		d.unit = min(d.unit, math.Abs(x-d.previous))
+	}
+	d.previous, d.negative = x, d.negative || x < 0
 	if d.last = at; d.interrupted {
 		d.recent, d.interrupted = x, false
 	}
@@ -176,14 +182,8 @@ func (d *Detector) advance(at time.Time, x float64, hour int64) {
 	d.shift.advance(hour, d.gap/3600)
 }
 
-// rounding returns the least limit for a mean of n values. Whole numbers must be off by about wholeValues in all, because a
-// rounded value or a rare count is often off by 1 or 2.
-func (d *Detector) rounding(n int) float64 {
-	if d.fractional {
-		return 0
-	}
-	return (wholeValues - 0.5) / float64(n)
-}
+// rounding returns the least limit for a mean of n values, because a rounded value or a rare count is often off by a unit or two.
+func (d *Detector) rounding(n int) float64 { return (leastUnits - 0.5) * d.unit / float64(n) }
 
 // back returns the sample that came k values before the newest.
 func (d *Detector) back(k int) sample { return d.newest[(d.n-k+mostSpan)%mostSpan] }

@@ -164,11 +164,13 @@ func TestFlags(t *testing.T) {
 	}
 }
 
-// proves E-4: a steady value that is rounded to whole numbers raises hardly an alarm.
+// proves E-4: a steady value that is rounded raises hardly an alarm.
 func TestRoundedValues(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 5))
-	if got := exact(10*time.Minute, 60*144, func(int) float64 { return math.Round(21 + 0.2*r.NormFloat64()) }); len(got) > 2 {
-		t.Error(got)
+	for level, unit := range map[float64]float64{21: 1, 0: 0.001} {
+		r := rand.New(rand.NewPCG(1, 5))
+		if got := exact(10*time.Minute, 60*144, func(int) float64 { return level + unit*math.Round(0.2*r.NormFloat64()) }); len(got) > 2 {
+			t.Errorf("in steps of %v: %v", unit, got)
+		}
 	}
 }
 

@@ -94,7 +94,7 @@ func (f *fault) note(n int, newest, mean sample, jump, shift verdict) {
 // follow ends or adopts the open fault when that is due.
 func (d *Detector) follow(mean sample, size float64) Event {
 	f := &d.fault
-	over := f.wouldShow(mean) && float64(f.calm) >= min(pauseFactor*float64(f.pause), quietValues)
+	over := f.wouldShow(mean) && f.calm >= min(max(1, pauseFactor*f.pause), quietValues)
 	if f.adopting() {
 		over = !d.last.Before(f.settled)
 	}
@@ -110,7 +110,7 @@ func (d *Detector) follow(mean sample, size float64) Event {
 		}
 		f.open = false
 	case !f.adopting() && !d.brief() && d.n-f.start >= mostSpan && lasted >= d.hold():
-		event, f.settled = Adopted, d.last.Add(lasted/2)
+		event, f.settled, d.first = Adopted, d.last.Add(lasted/2), d.last
 		d.usual.level += f.excess // otherwise the offsets of the next hours would learn it
 	default:
 		return None
