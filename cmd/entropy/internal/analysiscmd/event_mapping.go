@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
+	"github.com/entropy-fabric/entropy/internal/format/when"
 )
 
 const (
@@ -186,9 +187,8 @@ func (f *eventFile) chooseColumns() error {
 	if l.inherited == "" && (o.suffix != "" || o.columns.time == "") {
 		l.askRoles(named)
 	}
-	if l.askUnit(c); l.asks(unitFlag) && o.suffix == "" && o.columns.time != "" && o.columns.measures == (measures{}) && c.key == "" {
-		l.doubt("%s is not analyzed until --%s gives its unit", c.duration, unitFlag) // a detected extra must not fail a script
-		l.used("duration").Use, c.duration, l.questions = "", "", nil
+	if l.askUnit(c); l.asks(unitFlag) && f.sourceExists() && o.suffix == "" && o.columns.time != "" && o.columns.measures == (measures{}) {
+		c.unit, l.questions = when.Seconds, nil // a script that already feeds this source goes on with the unit of its stored events
 	}
 	config.Rules = append([]ingest.Rule{c.rule(f.source())}, config.Rules...)
 	if l.first == "" && cmp.Or(o.times["first"], o.times["format"], config.Times.First, config.Times.Format) == "" {
