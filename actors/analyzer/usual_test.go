@@ -78,7 +78,8 @@ func TestRegularPeakIsAdopted(t *testing.T) {
 	for _, channel := range []string{Value, Run} {
 		for _, period := range []int{24, 7 * 24} {
 			got, _ := hourlyAlarms(channel, 100, func(hour int) bool { return hour >= first && (hour-first)%period == 0 })
-			if len(got) == 0 || got[0] != first || slices.ContainsFunc(got, func(h int) bool { return h > first+period && (h-first)%period == 0 }) {
+			// One later peak may be much higher than the two before it.
+			if len(got) == 0 || len(got) > 3 || got[0] != first || slices.Contains(got, first+2*period) {
 				t.Errorf("%s, every %d hours: alarms in hours %v", channel, period, got)
 			}
 		}

@@ -6,6 +6,7 @@
 package forecast
 
 import (
+	"cmp"
 	"math"
 	"time"
 )
@@ -63,7 +64,7 @@ type Detector struct {
 	gap         float64   // moving mean of the seconds between values
 	recent      float64   // moving mean of the values
 	interrupted bool      // recent is outdated
-	previous    float64   // the value before the newest
+	value       float64   // the newest
 	unit        float64   // the smallest change between two values, but at most 1
 	negative    bool      // a value was below zero
 	usual       profile
@@ -108,15 +109,16 @@ func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
 	hour := (at.Unix() + int64(offset)) / 3600
 	d.advance(at, x, hour)
 	f, perDay, usual := &d.fault, d.PerDay(), d.usual.at(hour)
-	unbounded := usual
 	if !d.negative {
 		usual = max(0, usual)
 	}
 	d.newest[d.n%mostSpan] = sample{at, usual, x - usual}
 	mean, step := d.mean(), x-d.recent
 
-	// A jump counts only in a fault's first values. A later one is the fault's end, or part of it.
-	early := !f.open || d.n-f.start < d.span()
+	early := d.isEarly()
+	if !early && !f.adopting() {
+		step = d.jump.peak(weekHours, weekHours) // so that the regular peaks stay those from before the fault
+	}
 	strict, least := math.Pow(min(perDay, float64(d.n+1)), perRate), math.Abs(d.usual.level)/1000
 	jump := d.jump.judge(hour, step, jumpLimit*strict, least, d.rounding(1), true)
 	shift := d.shift.judge(hour, mean.excess, shiftLimit*strict, least, d.rounding(max(d.span(), d.run())), !f.open)
@@ -139,10 +141,27 @@ func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
 	if miss.Size > hintSize {
 		d.hinted = d.n + 1
 	}
+	d.learn(hour, jump, shift)
+	if f.open {
+		f.note(d.n, d.back(0), mean, max(jump.plain, regularMargin*d.jump.regular), shift)
+		if event == None {
+			event = d.follow(mean, shift.size)
+		}
+	}
+	d.n++
+	return event, miss
+}
+
+// isEarly reports whether a jump counts. After a fault's first values, one is the fault's end, or part of it.
+func (d *Detector) isEarly() bool { return !d.fault.open || d.n-d.fault.start < d.span() }
+
+// learn teaches the newest value to the forecasts and their usual errors, as far as a fault allows.
+func (d *Detector) learn(hour int64, jump, shift verdict) {
+	f, perDay := &d.fault, d.PerDay()
 	// If only the rounding excuses an error, the next values tell whether it begins a fault.
-	undecided := !f.open && shift.plain > 0 && math.Abs(mean.excess) > shift.plain && !shift.regular
+	undecided := !f.open && shift.plain > 0 && math.Abs(d.mean().excess) > shift.plain && shift.period == 0
 	learning := !f.open && (!undecided || d.span() >= leastUnits) || f.adopting()
-	if early || learning {
+	if d.isEarly() || learning {
 		d.recent += jump.lesson / float64(min(d.n+1, mostSpan))
 	}
 	if learning || f.open && f.start == d.n { // a fault is one jump, however many values it has
@@ -152,29 +171,21 @@ func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
 		d.shift.learn(shift, perDay, youngShare)
 	}
 	if learning && !undecided {
-		d.usual.learn(hour, x-unbounded, perDay)
+		d.usual.learn(hour, d.value-d.usual.at(hour), perDay, cmp.Or(jump.period, shift.period))
 	}
-	if f.open {
-		f.note(d.n, d.back(0), mean, jump, shift)
-		if event == None {
-			event = d.follow(mean, shift.size)
-		}
-	}
-	d.n++
-	return event, miss
 }
 
 // advance notes the time of a value.
 func (d *Detector) advance(at time.Time, x float64, hour int64) {
 	if d.n == 0 {
-		d.first, d.usual.level, d.previous, d.unit, d.interrupted = at, x, x, 1, true
+		d.first, d.usual.level, d.value, d.unit, d.interrupted = at, x, x, 1, true
 	} else {
 		d.gap += (at.Sub(d.last).Seconds() - d.gap) / min(float64(d.n), memory(d.PerDay()))
 	}
-	if x != d.previous {
-		d.unit = min(d.unit, math.Abs(x-d.previous))
+	if x != d.value {
+		d.unit = min(d.unit, math.Abs(x-d.value))
 	}
-	d.previous, d.negative = x, d.negative || x < 0
+	d.value, d.negative = x, d.negative || x < 0
 	if d.last = at; d.interrupted {
 		d.recent, d.interrupted = x, false
 	}

@@ -182,6 +182,24 @@ func TestEarlyOutage(t *testing.T) {
 	}
 }
 
+// proves E-4: a new nightly batch of varying size becomes normal, and keeps no later alarm open.
+func TestNightlyBatch(t *testing.T) {
+	const outage = 50*24 + 10
+	for seed := range uint64(10) {
+		r := rand.New(rand.NewPCG(seed, 6))
+		batch := func(row int, at time.Time) float64 {
+			if at.Hour() == 2 && row > 9*24 {
+				return 700 + 200*r.Float64()
+			}
+			return 100
+		}
+		got := replay(seed, monday, time.Hour, 35*24, 60*24, during(batch, outage, outage+72, 0))
+		if n := len(got); n < 2 || got[0].row < outage || got[n-1].event != Normal || got[n-1].row > outage+120 {
+			t.Errorf("seed %d: %v", seed, got)
+		}
+	}
+}
+
 // proves E-4: a rhythm that follows the local time raises no alarm when the clocks change.
 func TestClocksChange(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")

@@ -73,8 +73,8 @@ func (f *fault) wouldShow(s sample) bool {
 	return f.lost <= 0 || s.usual*f.lost >= 0.75*math.Abs(f.edge)
 }
 
-// note records the newest sample, which has the number n, and the mean of its span.
-func (f *fault) note(n int, newest, mean sample, jump, shift verdict) {
+// note records the newest sample, which has the number n, and the mean of its span. An error up to noise is not far off.
+func (f *fault) note(n int, newest, mean sample, noise float64, shift verdict) {
 	f.excess += (newest.excess - f.excess) / float64(n-f.start+1)
 	if shift.size > 1 {
 		if f.edge = mean.excess / shift.size; f.edge > 0 {
@@ -86,7 +86,7 @@ func (f *fault) note(n int, newest, mean sample, jump, shift verdict) {
 	switch away := math.Abs(newest.excess); {
 	case away <= f.latest.away()/2 && f.wouldShow(newest):
 		f.calm++
-	case away > max(jump.plain, f.latest.away()/2):
+	case away > max(noise, f.latest.away()/2):
 		f.far, f.calm, f.pause = f.far+1, 0, max(f.pause, f.calm)
 	}
 }

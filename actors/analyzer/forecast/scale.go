@@ -30,13 +30,14 @@ type scale struct {
 	peaks        [peakHours]float64 // a ring with the largest error of each hour
 	first, hour  int64
 	regular      float64 // the error that this hour had on both of the last two days, or in both of the last two weeks
+	period       int64   // the hours after which that error recurs
 	spike        float64 // the error that a third of the recent days had
 }
 
 // verdict is an error divided by its limit, the limit by the usual error alone, and the part of the error that may be learned.
 type verdict struct {
 	size, plain, lesson float64
-	regular             bool // it is beyond the limit, but usual for its hour
+	period              int64 // if it is beyond the limit but usual for its hour, the hours after which it recurs
 }
 
 // peak returns the largest error from the first to the last of some hours ago.
@@ -61,8 +62,12 @@ func (s *scale) advance(hour int64, gap float64) {
 	s.hour = hour
 	s.regular = 0
 	for _, period := range []int64{24, weekHours} {
-		if gap < 0.75*float64(period) { // otherwise the same error twice is a shift, and no rhythm
-			s.regular = max(s.regular, min(s.peak(period-1, period+1), s.peak(2*period-1, 2*period+1)))
+		twice := min(s.peak(period-1, period+1), s.peak(2*period-1, 2*period+1))
+		if gap < 0.75*float64(period) && twice > s.regular { // otherwise the same error twice is a shift, and no rhythm
+			if twice > regularMargin*s.regular {
+				s.period = period
+			}
+			s.regular = twice
 		}
 	}
 	if days := min(peakDays, (hour-s.first)/24); days >= 2 {
@@ -87,20 +92,23 @@ func (s *scale) judge(hour int64, excess, times, least, floor float64, excuse bo
 	if excess > 0 && s.above >= spikyRatio*s.below {
 		limit = max(limit, spikyMargin*s.spike)
 	}
-	regular := false
+	period := int64(0)
 	if most := regularMargin * s.regular; excuse && most > limit {
-		regular, limit = away > limit && away <= most, most
+		if away > limit && away <= most {
+			period = s.period
+		}
+		limit = most
 	}
 	if max(usual, least, floor) > 0 && away > teach*limit { // a series of zeros has no scale yet
 		excess = math.Copysign(teach*limit, excess)
 	}
-	return verdict{min(away/limit, 1e9), plain, excess, regular}
+	return verdict{min(away/limit, 1e9), plain, excess, period}
 }
 
 // learn adds an error to an average over the given share of all errors, but no more than memory allows. It skips a
 // regular one, so that a nightly peak hides nothing at other times.
 func (s *scale) learn(v verdict, perDay, share float64) {
-	if v.regular {
+	if v.period > 0 {
 		return
 	}
 	s.n++
