@@ -179,7 +179,7 @@ func testEveryWayIn(t *testing.T, r *rand.Rand) {
 			b, events := newIntakeBed(t), "--source shop"
 			for i, part := range parts {
 				name := fmt.Sprintf("part%d.csv", i)
-				b.write(name, "timestamp,order_id,activity,result,duration\n", part, purchaseStep.row)
+				b.write(name, "timestamp,order_id,activity,result,duration_s\n", part, purchaseStep.row)
 				if events = "--events " + name + " " + events; way == "monthly" {
 					b.Sh("entropy import --source shop %s", name)
 				}
