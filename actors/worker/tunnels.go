@@ -174,10 +174,10 @@ func splice(conn, job io.ReadWriteCloser) {
 	back := make(chan struct{})
 	go func() {
 		defer close(back)
-		_, _ = io.Copy(conn, job)
+		tunnel.Copy(conn, job)
 		conn.Close()
 	}()
-	_, _ = io.Copy(job, conn)
+	tunnel.Copy(job, conn)
 	job.Close()
 	<-back
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
+	"github.com/entropy-fabric/entropy/internal/tunnel"
 )
 
 // tunnelIdle is the idle timeout of a tunnel. Both ends send keep-alives far more often.
@@ -109,9 +110,9 @@ func (s *Server) connect(w *response, r *http.Request, other io.ReadWriteCloser)
 	go func() {
 		defer close(back)
 		defer shut()
-		_, _ = io.Copy(conn, &idleReader{other, idle}) // the tunnel's endpoints detect failures themselves
+		tunnel.Copy(conn, &idleReader{other, idle}) // the tunnel's endpoints detect failures themselves
 	}()
-	_, _ = io.Copy(other, &idleReader{buffered, idle})
+	tunnel.Copy(other, &idleReader{buffered, idle})
 	shut()
 	<-back
 	return nil

@@ -12,10 +12,15 @@ func Carry(conn io.ReadWriteCloser, local net.Conn) error {
 	p := New(Config{Out: 1, In: []io.Writer{half{local}}})
 	defer p.Close()
 	go func() {
-		_, _ = io.Copy(p.Out(0), local) // on error, the other side sees the stream end
+		Copy(p.Out(0), local) // on error, the other side sees the stream end
 		_ = p.Out(0).Close()
 	}()
 	return p.Serve(conn)
+}
+
+// Copy copies from src to dst until either ends or fails, in pieces that are large enough for a fast link.
+func Copy(dst io.Writer, src io.Reader) {
+	_, _ = io.CopyBuffer(struct{ io.Writer }{dst}, struct{ io.Reader }{src}, make([]byte, blockSize))
 }
 
 // half is the writing half of a TCP connection.

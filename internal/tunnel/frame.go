@@ -46,19 +46,21 @@ func (f *frame) append(b []byte) []byte {
 }
 
 // readFrame reads a frame. Its payload is valid until the next call.
-func readFrame(r *bufio.Reader, buf *[maxPayload]byte) (frame, error) {
-	var h [headerSize]byte
-	if _, err := io.ReadFull(r, h[:]); err != nil {
+func readFrame(r *bufio.Reader) (frame, error) {
+	h, err := r.Peek(headerSize)
+	if err != nil {
 		return frame{}, err
 	}
 	n := int(binary.BigEndian.Uint16(h[2:]))
 	if n > maxPayload {
 		return frame{}, fmt.Errorf("a frame of %d bytes, at most %d are allowed", n, maxPayload)
 	}
-	if _, err := io.ReadFull(r, buf[:n]); err != nil {
+	b, err := r.Peek(headerSize + n)
+	if err != nil {
 		return frame{}, err
 	}
-	return frame{kind(h[0]), h[1], buf[:n]}, nil
+	_, _ = r.Discard(len(b)) // cannot fail: the bytes are buffered
+	return frame{kind(b[0]), b[1], b[headerSize:]}, nil
 }
 
 // hello is the handshake of a connection. It reports how much of each stream the sender has received, and the other
@@ -67,6 +69,7 @@ type hello struct {
 	Attempt  int      `json:"attempt,omitempty"`  // the job's attempt number; set only by the job's side
 	Received []uint64 `json:"received"`           // by stream; an end counts as one byte
 	Detached bool     `json:"detached,omitempty"` // see Config.DetachAfter
+	Window   int      `json:"window,omitempty"`   // how many unacknowledged bytes of a stream the sender accepts
 }
 
 // Download is the progress of a worker that is still downloading the job's files.

@@ -28,6 +28,8 @@ type Config struct {
 	// OnlyOut makes the tunnel finish as soon as its outgoing streams have ended, even if incoming ones are still open.
 	// OnlyIn does the reverse.
 	OnlyOut, OnlyIn bool
+	// Terminal keeps little output in transit, so that the output stops soon after Ctrl-C.
+	Terminal bool
 	// Attempt is the job's attempt number, which is sent to the other side.
 	Attempt int
 	// Resize and Signal handle the other side's requests, one call at a time. If nil, such requests are ignored.
@@ -79,8 +81,12 @@ type link struct {
 func New(conf Config) *Peer {
 	p := &Peer{conf: conf, done: make(chan struct{}), met: make(chan struct{}), since: time.Now()}
 	p.cond = sync.NewCond(&p.mu)
+	window := Window
+	if conf.Terminal {
+		window = shortWindow
+	}
 	for range conf.Out {
-		p.out = append(p.out, &Outgoing{mu: &p.mu, cond: p.cond, discards: p.discards})
+		p.out = append(p.out, &Outgoing{mu: &p.mu, cond: p.cond, discards: p.discards, window: window})
 	}
 	if conf.DetachAfter > 0 {
 		p.absence = time.AfterFunc(conf.DetachAfter, func() {
@@ -176,23 +182,23 @@ func (p *Peer) deliver(in *incoming) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for refused := false; ; {
-		for len(in.buf) == 0 && !in.ended && !p.closed {
+		for in.buf.size == 0 && !in.ended && !p.closed {
 			p.cond.Wait()
 		}
 		if p.closed {
 			return
 		}
-		if len(in.buf) == 0 { // an empty buffer here means that the stream has ended
+		if in.buf.size == 0 { // an empty buffer here means that the stream has ended
 			break
 		}
-		piece := in.buf[:min(len(in.buf), maxPayload)]
+		piece := in.buf.at(0)
 		p.mu.Unlock()
 		if !refused {
 			_, err := in.to.Write(piece)
 			refused = err != nil
 		}
 		p.mu.Lock()
-		in.buf = in.buf[len(piece):]
+		in.buf.drop(len(piece))
 		in.taken += uint64(len(piece))
 		p.cond.Broadcast()
 	}
@@ -277,7 +283,7 @@ func (p *Peer) begin(l *link) (greeting []byte, err error) {
 		return nil, errors.New("the tunnel was abandoned")
 	}
 	p.link = l
-	h := hello{Attempt: p.conf.Attempt, Received: make([]uint64, len(p.in)), Detached: p.detached}
+	h := hello{Attempt: p.conf.Attempt, Received: make([]uint64, len(p.in)), Detached: p.detached, Window: Window}
 	for i, in := range p.in {
 		h.Received[i], in.told = in.received, 0
 	}
@@ -343,7 +349,11 @@ func (p *Peer) pending(l *link, b []byte) []byte {
 		}
 	}
 	for i, o := range p.out {
-		if f := o.next(uint8(i)); f != nil {
+		for full := len(b) + blockSize; len(b) < full; {
+			f := o.next(uint8(i))
+			if f == nil {
+				break
+			}
 			b = f.append(b)
 		}
 	}
@@ -352,9 +362,9 @@ func (p *Peer) pending(l *link, b []byte) []byte {
 
 // receive acts on frames until the connection ends.
 func (p *Peer) receive(l *link, silence *time.Timer) error {
-	r, buf := bufio.NewReaderSize(l.conn, 64<<10), new([maxPayload]byte)
+	r := bufio.NewReaderSize(l.conn, blockSize+maxPayload)
 	for {
-		f, err := readFrame(r, buf)
+		f, err := readFrame(r)
 		if err != nil {
 			return err
 		}
@@ -432,7 +442,7 @@ func (p *Peer) handleHello(l *link, payload []byte) error {
 		return errors.New("the peer is not an endpoint of this tunnel")
 	}
 	for i, o := range p.out {
-		if err := o.resume(h.Received[i]); err != nil {
+		if err := o.resume(h.Received[i], max(h.Window, shortWindow)); err != nil {
 			return err
 		}
 	}

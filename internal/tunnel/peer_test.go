@@ -1,6 +1,7 @@
 package tunnel
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
 	"io"
@@ -208,4 +209,42 @@ func TestDetachOnlyIfBlockedAndAlone(t *testing.T) {
 			t.Errorf("the client got %d bytes", got.Len())
 		}
 	})
+}
+
+// A stream sends no more than the other end accepts, and a terminal keeps little output in transit.
+func TestWindows(t *testing.T) {
+	for _, c := range []struct {
+		hello    string
+		terminal bool
+		want     int
+	}{
+		{`{"received":[0],"window":4194304}`, false, Window},
+		{`{"received":[0],"window":4194304}`, true, shortWindow},
+		{`{"received":[0]}`, false, shortWindow},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			job := New(Config{Out: 1, Terminal: c.terminal})
+			x, y := net.Pipe()
+			var all sync.WaitGroup
+			all.Go(func() { _ = job.Serve(y) })
+			all.Go(func() { _, _ = job.Out(0).Write(make([]byte, 2*Window)) })
+			all.Go(func() { _, _ = x.Write((&frame{kind: kindHello, payload: []byte(c.hello)}).append(nil)) })
+			got := 0
+			all.Go(func() {
+				for r := bufio.NewReaderSize(x, blockSize); ; {
+					f, err := readFrame(r)
+					if err != nil {
+						return
+					} else if f.kind == kindData {
+						got += len(f.payload)
+					}
+				}
+			})
+			synctest.Wait()
+			job.Close()
+			if all.Wait(); got != c.want {
+				t.Errorf("%+v: %d bytes were sent without an acknowledgment", c, got)
+			}
+		})
+	}
 }

@@ -6,8 +6,13 @@ import (
 	"sync"
 )
 
-// Window is the flow control window: the maximum number of unacknowledged bytes in a stream.
-const Window = 256 << 10
+const (
+	// Window is the flow control window: the maximum number of unacknowledged bytes in a stream. It carries 200 MiB a
+	// second over a link with a round trip of 20 ms.
+	Window = 4 << 20
+	// shortWindow is the window of a terminal's output, and of an end whose hello states none.
+	shortWindow = 256 << 10
+)
 
 // A position in a stream is a byte count, in which the end of the stream counts as one more byte.
 
@@ -21,18 +26,21 @@ type Outgoing struct {
 
 	discards func(full bool) bool // see Peer.discards
 
+	window  int // how much buf may hold
+	allowed int // how much of that the other side accepts
+
 	base  uint64 // stream position of buf, which holds the unacknowledged data
-	buf   []byte
+	buf   queue
 	sent  uint64 // position sent so far on the current connection
 	taken bool   // the end of the stream has been acknowledged
 }
 
-// Write implements [io.Writer]. It blocks while Window bytes are unacknowledged.
+// Write implements [io.Writer]. It blocks while a window of bytes is unacknowledged.
 func (o *Outgoing) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for n := 0; n < len(p); {
-		for len(o.buf) >= Window && !o.free && !o.ended && !o.discards(true) {
+		for o.buf.size >= o.window && !o.free && !o.ended && !o.discards(true) {
 			o.cond.Wait()
 		}
 		if o.ended {
@@ -43,9 +51,9 @@ func (o *Outgoing) Write(p []byte) (int, error) {
 		}
 		k := len(p) - n
 		if !o.free {
-			k = min(k, Window-len(o.buf))
+			k = min(k, o.window-o.buf.size)
 		}
-		o.buf = append(o.buf, p[n:n+k]...)
+		o.buf.push(p[n : n+k])
 		n += k
 		o.cond.Broadcast()
 	}
@@ -70,17 +78,17 @@ func (o *Outgoing) Close() error {
 }
 
 // resume continues sending from the position that the other side has received. The peer's lock is held.
-func (o *Outgoing) resume(at uint64) error {
+func (o *Outgoing) resume(at uint64, allowed int) error {
 	if at < o.base || at > o.size() {
 		return errors.New("the peer resumed at an offset that the stream does not have")
 	}
-	o.sent = at
+	o.sent, o.allowed = at, allowed
 	return nil
 }
 
 // size returns the position after everything written so far. The peer's lock is held.
 func (o *Outgoing) size() uint64 {
-	n := o.base + uint64(len(o.buf))
+	n := o.base + uint64(o.buf.size)
 	if o.ended {
 		n++
 	}
@@ -89,13 +97,14 @@ func (o *Outgoing) size() uint64 {
 
 // next returns the next frame to send, or nil. The peer's lock is held.
 func (o *Outgoing) next(stream uint8) *frame {
-	end := o.base + uint64(len(o.buf))
+	end := o.base + uint64(o.buf.size)
 	switch {
-	case o.sent < end && o.sent-o.base < Window:
-		from := o.sent - o.base
-		to := min(from+maxPayload, uint64(len(o.buf)), Window)
-		o.sent = o.base + to
-		return &frame{kindData, stream, o.buf[from:to]}
+	case o.sent < end && int(o.sent-o.base) < o.allowed:
+		from := int(o.sent - o.base)
+		piece := o.buf.at(from)
+		piece = piece[:min(len(piece), maxPayload, o.allowed-from)]
+		o.sent += uint64(len(piece))
+		return &frame{kindData, stream, piece}
 	case o.ended && o.sent == end:
 		o.sent++
 		return &frame{kind: kindEnd, stream: stream}
@@ -111,13 +120,11 @@ func (o *Outgoing) acknowledge(to uint64) error {
 	if to <= o.base {
 		return nil // an old or empty acknowledgment
 	}
-	end := o.base + uint64(len(o.buf))
+	end := o.base + uint64(o.buf.size)
 	o.taken = to > end
 	n := min(to, end) - o.base
-	o.base, o.buf = o.base+n, o.buf[n:]
-	if len(o.buf) == 0 {
-		o.buf = nil
-	}
+	o.base += n
+	o.buf.drop(int(n))
 	o.cond.Broadcast()
 	return nil
 }
@@ -125,7 +132,7 @@ func (o *Outgoing) acknowledge(to uint64) error {
 // incoming is a stream that is received from the other side and copied to a local writer.
 type incoming struct {
 	to       io.Writer
-	buf      []byte // received but not yet written
+	buf      queue // received but not yet written
 	received uint64
 	ended    bool
 	taken    uint64
@@ -134,10 +141,10 @@ type incoming struct {
 
 // receive buffers incoming data for the writer. The peer's lock is held.
 func (in *incoming) receive(payload []byte) error {
-	if in.ended || len(in.buf)+len(payload) > Window {
+	if in.ended || in.buf.size+len(payload) > Window {
 		return errors.New("the peer sent more data than was allowed")
 	}
-	in.buf = append(in.buf, payload...)
+	in.buf.push(payload)
 	in.received += uint64(len(payload))
 	return nil
 }

@@ -51,7 +51,8 @@ const detachTimeout = time.Minute
 func newConsole(a *jobs.Assignment, signal func(name string)) *console {
 	spec := a.Spec.Console
 	c := &console{tty: spec.TTY, rows: spec.Rows, cols: spec.Cols, job: entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID}, fed: make(chan struct{})}
-	conf := tunnel.Config{Out: 2, In: []io.Writer{(*consoleInput)(c)}, OnlyOut: true, Attempt: a.Attempt, Resize: c.resize, Signal: signal}
+	conf := tunnel.Config{Out: 2, In: []io.Writer{(*consoleInput)(c)}, OnlyOut: true, Terminal: c.tty, Attempt: a.Attempt,
+		Resize: c.resize, Signal: signal}
 	if c.detachable = a.Spec.Env[propagate.Detachable] != ""; c.detachable {
 		conf.DetachAfter = detachTimeout
 	}

@@ -41,7 +41,8 @@ func (e *Engine) exec(ctx context.Context, conn io.ReadWriteCloser, body *execBo
 	x := &execution{request: body, id: entropy.NewID(), signals: make(chan string, 8), abort: make(chan struct{}), gone: make(chan struct{})}
 	size := body.Exec.Console
 	c := &console{tty: size.TTY, rows: size.Rows, cols: size.Cols, fed: make(chan struct{})}
-	c.peer = tunnel.New(tunnel.Config{Out: tunnel.ExitStream + 1, In: []io.Writer{(*consoleInput)(c)}, OnlyOut: true, Resize: c.resize, Signal: x.queueSignal})
+	c.peer = tunnel.New(tunnel.Config{Out: tunnel.ExitStream + 1, In: []io.Writer{(*consoleInput)(c)}, OnlyOut: true, Terminal: c.tty,
+		Resize: c.resize, Signal: x.queueSignal})
 	x.streams.console = c
 	defer c.end(ctx.Done())
 	go func() {

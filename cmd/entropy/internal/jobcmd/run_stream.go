@@ -291,7 +291,7 @@ func (r *runner) feed(ctx context.Context, to *tunnel.Outgoing) {
 			in = &escape{r: in, leave: func() { r.raise(syscall.SIGTERM) }, fresh: true}
 		}
 	}
-	_, _ = io.Copy(struct{ io.Writer }{to}, struct{ io.Reader }{in}) // fails once the job has ended
+	tunnel.Copy(to, in) // fails once the job has ended
 	_ = to.Close()
 }
 
