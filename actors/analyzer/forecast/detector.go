@@ -113,7 +113,7 @@ func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
 		usual = max(0, usual)
 	}
 	d.newest[d.n%mostSpan] = sample{at, usual, x - usual}
-	mean, step := d.mean(), x-d.recent
+	mean, run, step := d.mean(), d.run(), x-d.recent
 
 	early := d.isEarly()
 	if !early && !f.adopting() {
@@ -121,7 +121,7 @@ func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
 	}
 	strict, least := math.Pow(min(perDay, float64(d.n+1)), perRate), math.Abs(d.usual.level)/1000
 	jump := d.jump.judge(hour, step, jumpLimit*strict, least, d.rounding(1), true)
-	shift := d.shift.judge(hour, mean.excess, shiftLimit*strict, least, d.rounding(max(d.span(), d.run())), !f.open)
+	shift := d.shift.judge(hour, mean.excess, shiftLimit*strict, least, d.rounding(max(d.span(), run)), !f.open)
 	if d.n < mostSpan {
 		jump, shift = verdict{lesson: step}, verdict{lesson: mean.excess}
 	} else if !early {
@@ -130,7 +130,7 @@ func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
 
 	miss = Miss{At: at, Since: at, Value: x, Expected: d.recent, Size: jump.size, Jump: true}
 	if shift.size > min(1, jump.size) && (x-usual)*mean.excess > 0 {
-		miss = Miss{At: at, Since: d.back(d.run() - 1).at, Value: x, Expected: usual, Size: max(shift.size, jump.size)}
+		miss = Miss{At: at, Since: d.back(run - 1).at, Value: x, Expected: usual, Size: max(shift.size, jump.size)}
 	}
 	switch {
 	case miss.Size > 1:
@@ -141,7 +141,7 @@ func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
 	if miss.Size > hintSize {
 		d.hinted = d.n + 1
 	}
-	d.learn(hour, jump, shift)
+	d.learn(hour, mean.excess, jump, shift)
 	if f.open {
 		f.note(d.n, d.back(0), mean, max(jump.plain, regularMargin*d.jump.regular), shift)
 		if event == None {
@@ -156,10 +156,10 @@ func (d *Detector) Observe(at time.Time, x float64) (event Event, miss Miss) {
 func (d *Detector) isEarly() bool { return !d.fault.open || d.n-d.fault.start < d.span() }
 
 // learn teaches the newest value to the forecasts and their usual errors, as far as a fault allows.
-func (d *Detector) learn(hour int64, jump, shift verdict) {
+func (d *Detector) learn(hour int64, meanExcess float64, jump, shift verdict) {
 	f, perDay := &d.fault, d.PerDay()
 	// If only the rounding excuses an error, the next values tell whether it begins a fault.
-	undecided := !f.open && shift.plain > 0 && math.Abs(d.mean().excess) > shift.plain && shift.period == 0
+	undecided := !f.open && shift.plain > 0 && math.Abs(meanExcess) > shift.plain && shift.period == 0
 	learning := !f.open && (!undecided || d.span() >= leastUnits) || f.adopting()
 	if d.isEarly() || learning {
 		d.recent += jump.lesson / float64(min(d.n+1, mostSpan))

@@ -99,7 +99,7 @@ func (s *scale) judge(hour int64, excess, times, least, floor float64, excuse bo
 		}
 		limit = most
 	}
-	if max(usual, least, floor) > 0 && away > teach*limit { // a series of zeros has no scale yet
+	if away > teach*limit {
 		excess = math.Copysign(teach*limit, excess)
 	}
 	return verdict{min(away/limit, 1e9), plain, excess, period}
