@@ -123,12 +123,16 @@ func (s *Spool) ExitAll(xs []Exit) error {
 }
 
 // Amend replaces the exit of an assignment that has no verdict yet. The replacement gets a new completion number.
+// It does nothing if the verdict has arrived meanwhile.
 func (s *Spool) Amend(x Exit) error { return s.exit(x, true) }
 
 func (s *Spool) exit(x Exit, amend bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.entries[x.ID()]
+	if e == nil && amend {
+		return nil
+	}
 	if e == nil || amend != (e.exit != nil) {
 		return fmt.Errorf("assignment %s is not in the spool in a state that allows this outcome", x.ID())
 	}

@@ -3,6 +3,7 @@ package spool
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -414,5 +415,14 @@ func TestEmptiedSpoolStartsAnew(t *testing.T) {
 	s.Close()
 	if _, got := openAt(t, p).Counts(); got != 1 {
 		t.Errorf("it has %d exits, want 1", got)
+	}
+}
+
+// A cancel can cross the verdict on a result. Nothing is left to replace then.
+func TestAmendAfterTheVerdict(t *testing.T) {
+	s, _ := tempSpool(t)
+	mustRun(t, s, "a")
+	if err := errors.Join(s.Decide([]Decision{{"a", jobs.VerdictAccepted}}), s.Amend(exit("a"))); err != nil || len(s.entries) > 0 {
+		t.Errorf("%d entries: %v", len(s.entries), err)
 	}
 }
