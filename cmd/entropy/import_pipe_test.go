@@ -4,7 +4,9 @@ import (
 	"context"
 	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/analysis"
@@ -51,5 +53,28 @@ func TestImportFromOpenPipe(t *testing.T) {
 			t.Errorf("the counts are missing: %s", b.stderr.String())
 		}
 		w.Close()
+	}
+}
+
+// absentInbox is a fake inbox that is away for three calls after its first batch.
+type absentInbox struct{ inbox }
+
+func (in *absentInbox) IngestFile(ctx context.Context, r analysis.IngestRequest) ([]analysis.IngestResult, error) {
+	results, err := in.inbox.IngestFile(ctx, r)
+	if err == nil && !r.DryRun && len(in.calls) == 1 {
+		in.fails = 3
+	}
+	return results, err
+}
+
+// An import that has begun outlasts a slow restart of the control plane.
+func TestImportOutlastsARestart(t *testing.T) {
+	b, in := newBench(t), new(absentInbox)
+	b.app.Stdin = strings.NewReader(strings.Repeat(`{"step":"packed"}`+"\n", 2*entropy.MaxIngest))
+	b.app.Dial = func(entropy.ClientConfig) (cli.Client, error) { return in, nil }
+	var minutes atomic.Int64
+	b.app.Now = func() time.Time { return noon.Add(time.Duration(minutes.Add(1)) * time.Minute) }
+	if code := b.run("import", "-"); code != exitOK || !strings.Contains(b.stderr.String(), "reconnected") {
+		t.Errorf("exit code %d: %s", code, b.stderr.String())
 	}
 }

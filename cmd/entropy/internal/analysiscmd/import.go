@@ -368,6 +368,7 @@ func (b *batch) send(ctx context.Context) error {
 		results, err = b.in.IngestFile(ctx, b.next)
 		return err
 	})
+	b.p.Limit = cli.WatchPatience // the control plane was reachable, and a pipe cannot be read again
 	b.session.note(results, b.next.Lines)
 	b.total.add(results, func(i int) string { return fmt.Sprintf("%s, line %d: ", b.file, b.next.Lines[i]) })
 	none := !slices.ContainsFunc(results, func(r analysis.IngestResult) bool { return r.Status != analysis.IngestDead })
