@@ -95,7 +95,7 @@ func documented(c *cobra.Command) []*cobra.Command {
 func overview(root *cobra.Command) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Command reference\n\n%s\n\n%s\n", generatedMark, markdown(rootIntro))
-	b.WriteString("\n`entropy COMMAND --help` prints the same text as these pages. `entropy completion SHELL` prints a completion\n" +
+	b.WriteString("\n`entropy help COMMAND` prints the same text as these pages. `entropy completion SHELL` prints a completion\n" +
 		"script for bash, zsh, fish or powershell. In subcommands, `ls` and `list` are interchangeable, as are `rm` and `delete`.\n")
 	for _, s := range sections(root) {
 		fmt.Fprintf(&b, "\n## %s\n\n| command | description |\n|---|---|\n", s.title)

@@ -15,13 +15,11 @@ const tagline = "Run jobs on unreliable machines"
 
 const rootIntro = tagline + `.
 
-Entropy is a job scheduler for machines that lose power, sleep or drop off the
-network. To try it:
+Entropy is a job scheduler for machines that lose power, sleep or go offline.
 
-  entropy run --here -- python3 train.py      # run your program as a job, in this directory
+  entropy run --here -- python3 train.py      # run a job in this directory
   entropy submit --here -- python3 train.py   # or queue it, and return at once
-  entropy fetch last                          # get the files that it wrote, once it has ended
-  entropy up                                  # start a control plane and a worker yourself`
+  entropy fetch last                          # get the files that it wrote`
 
 // rootTopics is the last part of the top-level help. Each paragraph consists of a title and indented text.
 const rootTopics = `Naming a job:
@@ -57,6 +55,16 @@ type section struct {
 	commands []*cobra.Command
 }
 
+// String returns the section as the help shows it.
+func (s section) String() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "\n%s:\n", s.title)
+	for _, c := range s.commands {
+		fmt.Fprintf(&b, "  %-*s  %s\n", c.NamePadding(), c.Name(), c.Short)
+	}
+	return b.String()
+}
+
 // sections groups the visible top-level commands: the everyday ones, then the rest by subject.
 func sections(root *cobra.Command) []section {
 	first := section{title: "Everyday commands"}
@@ -76,13 +84,18 @@ func sections(root *cobra.Command) []section {
 	return all
 }
 
-// setRootHelp gives root its own help page, and groups the flags of the commands that have many.
+// setRootHelp gives root its own help page, and groups the flags of the commands that have many. For root and for the
+// commands that start jobs, --help shows the everyday part, and "entropy help" everything.
 func setRootHelp(root *cobra.Command) {
 	root.SetHelpFunc(func(c *cobra.Command, _ []string) {
 		help := strings.TrimSpace(cmp.Or(c.Long, c.Short)) + "\n\n"
-		switch {
+		switch brief := c.CalledAs() != ""; {
+		case c == root && brief:
+			help = briefRootHelp(root)
 		case c == root:
 			help = rootHelp(root)
+		case brief && startsJobs(c):
+			help += everydayUsage(c)
 		case flagGroups(c) != nil:
 			help += groupedUsage(c)
 		case c.Runnable() || c.HasSubCommands():
@@ -93,14 +106,16 @@ func setRootHelp(root *cobra.Command) {
 	})
 }
 
+// briefRootHelp fits a terminal of 24 lines.
+func briefRootHelp(root *cobra.Command) string {
+	return rootIntro + "\n" + sections(root)[0].String() + "\nRun \"entropy help\" for all commands, and \"entropy COMMAND --help\" for one.\n"
+}
+
 func rootHelp(root *cobra.Command) string {
 	var b strings.Builder
 	b.WriteString(rootIntro + "\n\nUsage:\n  entropy COMMAND [flags]\n")
 	for _, s := range sections(root) {
-		fmt.Fprintf(&b, "\n%s:\n", s.title)
-		for _, c := range s.commands {
-			fmt.Fprintf(&b, "  %-*s  %s\n", c.NamePadding(), c.Name(), c.Short)
-		}
+		b.WriteString(s.String())
 	}
 	fmt.Fprintf(&b, "\nFlags:\n%s\n%s\n\nRun \"entropy COMMAND --help\" for more information about a command.\n", root.LocalFlags().FlagUsages(), rootTopics)
 	return b.String()

@@ -40,13 +40,24 @@ var serverFlagGroups = []flagGroup{
 
 // flagGroups returns the groups of a command that has many flags, and otherwise nil.
 func flagGroups(c *cobra.Command) []flagGroup {
-	switch c.CommandPath() {
-	case "entropy submit", "entropy run":
+	if startsJobs(c) {
 		return jobFlagGroups
+	}
+	switch c.CommandPath() {
 	case "entropy up", "entropy control", "entropy worker":
 		return serverFlagGroups
 	}
 	return nil
+}
+
+func startsJobs(c *cobra.Command) bool {
+	return c.CommandPath() == "entropy submit" || c.CommandPath() == "entropy run"
+}
+
+// everydayUsage is like groupedUsage, but ends after the first group.
+func everydayUsage(c *cobra.Command) string {
+	usage, _, _ := strings.Cut(groupedUsage(c), "\n"+flagGroups(c)[1].title+" flags:\n")
+	return fmt.Sprintf("%s\nRun \"entropy help %s\" for all flags.\n", usage, c.Name())
 }
 
 // groupedUsage returns cobra's usage text for c, with its flags by subject.

@@ -16,9 +16,9 @@ import (
 // and ends with the reference topics.
 func TestRootHelp(t *testing.T) {
 	b := newBench(t)
-	help := b.ok(t, "--help")
-	if b.ok(t) != help || b.ok(t, "help") != help {
-		t.Error("entropy, entropy help and entropy --help differ")
+	brief, help := b.ok(t, "--help"), b.ok(t, "help")
+	if b.ok(t) != brief || strings.Count(brief, "\n") >= 24 || regexp.MustCompile(`.{81}`).MatchString(brief) || !strings.Contains(brief, "\n  status ") {
+		t.Errorf("entropy and entropy --help must show the everyday commands on one screen:\n%s", brief)
 	}
 	_, commands, _ := strings.Cut(help, "Everyday commands:\n")
 	commands, topics, _ := strings.Cut(commands, "\nFlags:\n")
@@ -160,7 +160,7 @@ func TestAliasesLeaveArgumentsAlone(t *testing.T) {
 func TestFlagsAreGrouped(t *testing.T) {
 	b := newBench(t)
 	for _, name := range []string{"submit", "run", "up", "control", "worker"} {
-		help := b.ok(t, name, "--help")
+		help := b.ok(t, "help", name)
 		if !regexp.MustCompile(`\nOther flags:\n  -h, --help .*\n\n`).MatchString(help) {
 			t.Errorf("a flag of %s has no group:\n%s", name, help)
 		}
@@ -192,7 +192,7 @@ func TestRunHidesRefusedFlags(t *testing.T) {
 		"--checkpoint-shards":  nodes,
 	}
 	b := newNetwork(t) // it is the control plane that refuses --nodes
-	runHelp, submitHelp := b.ok(t, "run", "--help"), b.ok(t, "submit", "--help")
+	runHelp, submitHelp := b.ok(t, "help", "run"), b.ok(t, "help", "submit")
 	for flag, want := range refusals {
 		name, _, _ := strings.Cut(flag, "=")
 		if strings.Contains(runHelp, name+" ") || !strings.Contains(submitHelp, name+" ") {

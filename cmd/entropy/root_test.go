@@ -37,7 +37,12 @@ func TestHelpFlagMatchesHelpCommand(t *testing.T) {
 		if c.Hidden {
 			continue
 		}
-		if flag, command := printed(t, c.Name(), "--help"), printed(t, "help", c.Name()); flag != command {
+		flag, command := printed(t, c.Name(), "--help"), printed(t, "help", c.Name())
+		if everyday, brief := strings.CutSuffix(flag, "\nRun \"entropy help "+c.Name()+"\" for all flags.\n"); brief {
+			if !strings.HasPrefix(command, everyday) || !strings.Contains(everyday, " --here ") || strings.Contains(everyday, "Retry flags") {
+				t.Errorf("%s --help prints\n%s", c.Name(), flag)
+			}
+		} else if flag != command {
 			t.Errorf("%s --help prints\n%s\nbut the help command prints\n%s", c.Name(), flag, command)
 		}
 	}

@@ -32,7 +32,7 @@ the job longer. Jobs and actions are kept for at least 7 days.
 
 Named actors have a built-in rule: their handled messages, superseded states and finished runners
 are kept for 7 days. Any rule that matches them replaces it, except a rule for all jobs that has
-no --jobs. A kind that release 0.6.0 or earlier defined keeps its history until you set a rule.`
+no --jobs.`
 
 func pruneCommand(a *cli.App) *cobra.Command {
 	var req service.PruneRequest

@@ -262,7 +262,7 @@ func (s *script) flags(given *pflag.FlagSet) (*Flags, error) {
 	var array string // of the foreign lines, which an #ENTROPY line may override
 	for i, d := range append([]directive{s.translated}, s.directives...) {
 		if err := header.Parse(d.words); err != nil {
-			return nil, cli.Usagef("%s:%d: %v", s.path, d.line, err).WithHint("%s lines take the flags of entropy submit; see entropy submit --help", directiveMark)
+			return nil, cli.Usagef("%s:%d: %v", s.path, d.line, err).WithHint("%s lines take the flags of entropy submit; see entropy help submit", directiveMark)
 		}
 		if i == 0 {
 			array, merged.Array = merged.Array, ""
