@@ -93,6 +93,11 @@ func (c *Client) ResolveJob(ctx context.Context, ref jobs.Ref) (jobs.Resolved, e
 	return fetch[jobs.Resolved](ctx, c, call{Method: "GET", Path: "/v1/resolve", Query: q, Header: c.parentHeader(ctx)})
 }
 
+// ResolveJobs is like [Client.ResolveJob] for up to MaxBatch optional references, but returns no jobs.
+func (c *Client) ResolveJobs(ctx context.Context, r service.ResolveRequest) (service.ResolveReply, error) {
+	return fetch[service.ResolveReply](ctx, c, call{Method: "POST", Path: "/v1/resolve", Body: r, Header: c.parentHeader(ctx), Repeatable: true})
+}
+
 // Jobs implements [Service].
 func (c *Client) Jobs(ctx context.Context, f JobFilter) (JobPage, error) {
 	q := url.Values{}
@@ -248,6 +253,17 @@ func (c *Client) Log(ctx context.Context, l LogQuery) (LogChunk, error) {
 	l.Wait = min(l.Wait, service.MaxWait)
 	setWait(q, l.Wait)
 	return fetch[LogChunk](ctx, c, call{Method: "GET", Path: jobPath(l.JobID, "/logs"), Query: q, Wait: l.Wait})
+}
+
+// Output returns a job with its output, or a page of an array's members with theirs, in one request.
+func (c *Client) Output(ctx context.Context, id JobID, o service.OutputQuery) (service.OutputPage, error) {
+	q := url.Values{"omit_env": {strconv.FormatBool(o.OmitEnv)}}
+	setText(q, "stream", o.Stream)
+	setText(q, "cursor", o.Cursor)
+	setInt(q, "attempt", int64(o.Attempt))
+	setInt(q, "member", int64(o.Member))
+	setInt(q, "tail", o.Tail)
+	return fetch[service.OutputPage](ctx, c, call{Method: "GET", Path: jobPath(id, "/output"), Query: q})
 }
 
 // Wait implements [Service]. It makes several requests if there are more than MaxBatch IDs or the limit exceeds MaxWait.

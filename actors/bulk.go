@@ -234,6 +234,8 @@ func (s *System) bulkItems(ctx context.Context, r *entropy.BulkRequest, ids []en
 		}
 		if item.State = j.State; r.Verb == entropy.VerbRetry {
 			item.New = j.ID
+		} else if r.WithJobs {
+			item.Job = j
 		}
 	}
 	return items, nil

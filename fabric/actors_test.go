@@ -81,7 +81,7 @@ func documentedRoutes(t *testing.T) (routes []string) {
 // a job ID in their path.
 var openToJobs = []string{"POST /v1/jobs", "GET /v1/jobs", "POST /v1/wait", "POST /v1/bulk", "GET /v1/events", "HEAD /v1/blobs/{sha256}",
 	"GET /v1/actors", "PUT /v1/blobs/{sha256}", "PUT /v1/uploads/{sha256}", "POST /v1/blobs/missing", "POST /v1/certificates", "POST /v1/directories/probe",
-	"GET /v1/session", "GET /v1/workers", "GET /v1/policy", "GET /v1/tenants", "POST /v1/actors/messages", "GET /v1/resolve"}
+	"GET /v1/session", "GET /v1/workers", "GET /v1/policy", "GET /v1/tenants", "POST /v1/actors/messages", "GET /v1/resolve", "POST /v1/resolve"}
 
 // A job token gives access only to its job and that job's descendants, on every route. The token survives a restart, is
 // never stored, and expires with its attempt.

@@ -51,6 +51,8 @@ type BulkRequest struct {
 	Resume bool `json:"resume,omitempty"`
 	// Changes optionally overrides parts of the spec in a retry by IDs.
 	Changes *RetryChanges `json:"changes,omitempty"`
+	// WithJobs adds each changed job to its item, unless the request retries jobs.
+	WithJobs bool `json:"with_jobs,omitempty"`
 	// Operation makes the request idempotent, separately for each job.
 	Operation core.Operation `json:"operation,omitzero"`
 }
@@ -67,6 +69,7 @@ type BulkItem struct {
 	ID    core.JobID  `json:"id"`
 	New   core.JobID  `json:"new,omitempty"` // for a retry, the ID of the new job
 	State State       `json:"state,omitempty"`
+	Job   *Job        `json:"job,omitempty"`   // see [BulkRequest.WithJobs]
 	Error *core.Error `json:"error,omitempty"` // set if the operation failed for this job
 }
 

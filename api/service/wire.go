@@ -82,6 +82,17 @@ type WaitRequest struct {
 	Any     bool          `json:"any,omitempty"`    // respond as soon as any job has ended
 }
 
+// ResolveRequest is the body of a request for the meaning of several references. Each is optional, as in [jobs.Ref].
+type ResolveRequest struct {
+	Refs   []string `json:"refs"`
+	Unique bool     `json:"unique,omitempty"`
+}
+
+// ResolveReply has the meaning of each reference, without its job.
+type ResolveReply struct {
+	Found []jobs.Resolved `json:"found"`
+}
+
 // JobList is a list of jobs.
 type JobList struct {
 	Jobs []*jobs.Job `json:"jobs"`

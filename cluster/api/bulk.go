@@ -77,5 +77,9 @@ func (s *Server) bulk(w *response, r *http.Request) error {
 			return err
 		}
 	}
-	return w.result(s.conf.Service.Bulk(r.Context(), body))
+	reply, err := s.conf.Service.Bulk(r.Context(), body)
+	for i := range reply.Items {
+		reply.Items[i].Job = s.shown(r.Context(), reply.Items[i].Job)
+	}
+	return w.result(reply, err)
 }

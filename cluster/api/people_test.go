@@ -21,6 +21,7 @@ var bodies = map[string]string{
 	"POST /v1/attention/dismiss": `{"key":"failed:ja","at":"2030-01-01T00:00:00Z"}`,
 	"POST /v1/jobs":              `{"jobs":[{"spec":{"command":["true"],"tenant":"blue"}}]}`,
 	"POST /v1/bulk":              `{"verb":"cancel","ids":["ja"]}`,
+	"POST /v1/resolve":           `{"refs":["ja","last","1"]}`,
 	"POST /v1/wait":              `{"ids":["ja"]}`,
 	"POST /v1/schedules":         `{"schedule":{"name":"mine","cron":"0 * * * *","job":{"command":["true"],"tenant":"blue"}}}`,
 	"POST /v1/actions":           `{"command":"cancel_job","entity_id":"job:ja"}`,

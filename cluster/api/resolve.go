@@ -1,12 +1,14 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/jobref"
 )
 
@@ -27,6 +29,28 @@ func (s *Server) resolveJob(w *response, r *http.Request) error {
 	}
 	found.Job = s.shown(ctx, found.Job)
 	return w.result(found, err)
+}
+
+// resolveJobs responds with the IDs that several references mean, or with the error of the first that is invalid or ambiguous.
+func (s *Server) resolveJobs(w *response, r *http.Request) error {
+	var body service.ResolveRequest
+	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
+		return err
+	}
+	if err := checkBatch("refs", len(body.Refs)); err != nil {
+		return err
+	}
+	ctx := withSpawner(r).Context()
+	resolver := jobref.Resolver{Source: callerView{s}, Self: jobs.SpawnerFrom(ctx).JobID, Now: s.conf.Now}
+	reply := service.ResolveReply{Found: make([]jobs.Resolved, len(body.Refs))}
+	for i, text := range body.Refs {
+		found, err := resolver.Resolve(ctx, jobs.Ref{Text: text, Unique: body.Unique, Optional: true})
+		if err != nil {
+			return err
+		}
+		reply.Found[i] = jobs.Resolved{ID: found.ID, Note: found.Note}
+	}
+	return w.result(reply, nil)
 }
 
 // callerView is a [jobref.Source] that finds only the jobs that the caller could find through the routes.

@@ -57,8 +57,13 @@ func (r *recorder) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error
 func (r *recorder) job() *entropy.Job {
 	j := new(entropy.Job)
 	r.fill(j)
-	j.SpecHash, j.Lease, j.LossOn, j.LastAcked, j.PreemptRequested = "", nil, nil, "", false // not exposed by the API
+	omitInternal(j)
 	return j
+}
+
+// omitInternal clears the fields that the API does not expose.
+func omitInternal(j *entropy.Job) {
+	j.SpecHash, j.Lease, j.LossOn, j.LastAcked, j.PreemptRequested = "", nil, nil, "", false
 }
 
 func (r *recorder) Jobs(_ context.Context, f entropy.JobFilter) (entropy.JobPage, error) {
@@ -362,7 +367,11 @@ func TestServiceCarriesEveryField(t *testing.T) {
 	br.Filter.OmitEnv, br.Filter.Fold, br.Filter.Collapse, br.Filter.Group = false, false, false, false // these options apply only to job lists, not to bulk requests
 	br.Filter.OmitActors = false
 	bulk, err := s.Bulk(ctx, br)
-	check("Bulk", err, bulk, answer(new(entropy.BulkReply)), br)
+	changed := answer(new(entropy.BulkReply)).(entropy.BulkReply)
+	for _, item := range changed.Items {
+		omitInternal(item.Job)
+	}
+	check("Bulk", err, bulk, changed, br)
 	ended := rec.job()
 	ended.ID = "j1"
 	done, err := s.Wait(ctx, []entropy.JobID{"j1"}, time.Minute)

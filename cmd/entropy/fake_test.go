@@ -76,7 +76,22 @@ type fakeService struct {
 func (f *fakeService) WithRetries() entropy.Service { return f }
 
 func (f *fakeService) ResolveJob(ctx context.Context, ref jobs.Ref) (jobs.Resolved, error) {
-	return jobref.Resolver{Source: f, Now: func() time.Time { return noon }}.Resolve(ctx, ref)
+	found, err := jobref.Resolver{Source: f, Now: func() time.Time { return noon }}.Resolve(ctx, ref)
+	if err == nil && found.Job == nil && !ref.Optional {
+		found.Job, err = f.Job(ctx, found.ID)
+	}
+	return found, err
+}
+
+func (f *fakeService) ResolveJobs(ctx context.Context, r service.ResolveRequest) (reply service.ResolveReply, _ error) {
+	for _, text := range r.Refs {
+		found, err := f.ResolveJob(ctx, jobs.Ref{Text: text, Unique: r.Unique, Optional: true})
+		if err != nil {
+			return reply, err
+		}
+		reply.Found = append(reply.Found, found)
+	}
+	return reply, nil
 }
 
 func (f *fakeService) call(name string) error {
@@ -201,6 +216,15 @@ func (f *fakeService) Log(_ context.Context, q entropy.LogQuery) (entropy.LogChu
 	}
 	f.pieces[q.Stream] = chunks[1:]
 	return chunks[0], nil
+}
+
+// Output returns no chunks, so the command reads them with Log.
+func (f *fakeService) Output(_ context.Context, id entropy.JobID, _ service.OutputQuery) (service.OutputPage, error) {
+	j := f.jobs[id]
+	if j == nil {
+		j = &entropy.Job{ID: id, State: entropy.Running}
+	}
+	return service.OutputPage{Job: j, Outputs: []service.Output{{Job: j}}}, nil
 }
 
 func (f *fakeService) OpenArtifact(_ context.Context, id entropy.JobID, name string) (io.ReadCloser, entropy.Artifact, error) {

@@ -29,6 +29,9 @@ func (f *fakeService) Prioritize(_ context.Context, id entropy.JobID, n int, op 
 }
 
 func (f *fakeService) Bulk(_ context.Context, r entropy.BulkRequest) (entropy.BulkReply, error) {
+	if r.WithJobs { // as if the caller could not see one of the jobs, so the command changes each alone
+		return entropy.BulkReply{}, entropy.Errorf(entropy.CodeNotFound, "job not found")
+	}
 	f.bulks = append(f.bulks, r)
 	if err := f.call("bulk"); err != nil {
 		return entropy.BulkReply{}, err

@@ -27,9 +27,11 @@ type Client interface {
 	jobs.TunnelService
 
 	ResolveJob(ctx context.Context, ref jobs.Ref) (jobs.Resolved, error)
+	ResolveJobs(ctx context.Context, r service.ResolveRequest) (service.ResolveReply, error)
 
 	ArrayFailures(ctx context.Context, id entropy.JobID) (service.ArrayFailures, error)
 	ArrayTable(ctx context.Context, id entropy.JobID, q service.TableQuery) (service.ArrayTable, error)
+	Output(ctx context.Context, id entropy.JobID, q service.OutputQuery) (service.OutputPage, error)
 	Commands(ctx context.Context) ([]actions.CommandInfo, error)
 	Executors(ctx context.Context) ([]actions.ExecutorInfo, error)
 	Members(ctx context.Context) (auth.MemberList, error)

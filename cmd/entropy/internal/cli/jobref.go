@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/jobref"
-	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // JobRef returns the shortest way to name a job on the command line: its number, or
@@ -44,14 +44,23 @@ func WithOriginal(c *cobra.Command) *cobra.Command {
 // If nothing matches and ref could be an ID, it is returned unchanged, so that the caller's own request reports the
 // missing job. An ambiguous ref yields a CodeConflict error.
 func (a *App) ResolveJob(ctx context.Context, s Client, ref string) (entropy.JobID, error) {
-	if ref == "" || jobref.IsGenerated(ref) && jobref.ArrayName(ref) == "" {
+	if !needsLookup(ref) {
 		return entropy.JobID(ref), core.ValidateID("job ID", ref)
 	}
 	found, err := s.ResolveJob(ctx, jobs.Ref{Text: ref, Unique: a.uniqueNames, Optional: true})
+	return a.noted(found).ID, err
+}
+
+func needsLookup(ref string) bool {
+	return ref != "" && (!jobref.IsGenerated(ref) || jobref.ArrayName(ref) != "")
+}
+
+// noted prints how a job was chosen, if the reference could have meant another.
+func (a *App) noted(found jobs.Resolved) jobs.Resolved {
 	if found.Note != "" {
 		a.Notef("%s", found.Note)
 	}
-	return found.ID, err
+	return found
 }
 
 // ResolveEntity replaces the number or name in "job:REF" or "array:REF" with the ID.
@@ -87,22 +96,27 @@ func (a *App) ListByEntity(ctx context.Context, entity *string, list func() (int
 }
 
 // ResolveJobs is like [App.ResolveJob] for many jobs, and retries during an outage. The result has one ID for each ref.
-// To save requests, refs that look like custom IDs (set with --id) or IDs of members are looked up in batches.
 func (a *App) ResolveJobs(ctx context.Context, s Client, refs []string) ([]entropy.JobID, error) {
-	known := existingIDs(ctx, s, refs)
-	p := a.NewPatience(SendPatience)
-	ids := make([]entropy.JobID, len(refs))
-	for i, ref := range refs {
-		if known[ref] == "" {
-			err := p.Do(ctx, func() (err error) {
-				known[ref], err = a.ResolveJob(ctx, s, ref)
-				return err
-			})
-			if err != nil {
-				return nil, err
+	ids := make([]entropy.JobID, 0, len(refs))
+	for batch := range slices.Chunk(refs, entropy.MaxBatch) {
+		if !slices.ContainsFunc(batch, needsLookup) {
+			for _, ref := range batch {
+				if err := core.ValidateID("job ID", ref); err != nil {
+					return nil, err
+				}
+				ids = append(ids, entropy.JobID(ref))
 			}
+			continue
 		}
-		ids[i] = known[ref]
+		reply, err := Patiently(ctx, a, func() (service.ResolveReply, error) {
+			return s.ResolveJobs(ctx, service.ResolveRequest{Refs: batch, Unique: a.uniqueNames})
+		})
+		if err != nil {
+			return nil, err
+		}
+		for _, found := range reply.Found {
+			ids = append(ids, a.noted(found).ID)
+		}
 	}
 	return ids, nil
 }
@@ -112,56 +126,4 @@ func (a *App) ResolveJobsToDelete(ctx context.Context, s Client, refs []string) 
 	strict := *a
 	strict.uniqueNames = true
 	return strict.ResolveJobs(ctx, s, refs)
-}
-
-// existingIDs looks up the refs that look like custom IDs or IDs of members, using one request per batch, and returns those
-// that mean themselves. It leaves out a whole batch if any ref in it is not an existing job's ID, or if the batch is too small
-// to be worth a request.
-func existingIDs(ctx context.Context, s Client, refs []string) map[string]entropy.JobID {
-	const smallestBatch = 8
-	var plain []entropy.JobID
-	for _, ref := range refs {
-		_, _, short := core.Shortened(ref)
-		if core.ValidateID("job ID", ref) == nil && !jobref.IsNumber(ref) &&
-			(jobref.IsGenerated(ref) && jobref.ArrayName(ref) != "" || !jobref.IsGenerated(ref) && !short) {
-			plain = append(plain, entropy.JobID(ref))
-		}
-	}
-	known, isLatest := make(map[string]entropy.JobID, len(refs)), latestFailures(ctx, s)
-	for batch := range slices.Chunk(plain, entropy.MaxBatch) {
-		if len(batch) < smallestBatch {
-			continue
-		}
-		ended, err := s.Wait(ctx, batch, 0)
-		if err != nil { // Wait fails if any of the jobs does not exist
-			continue
-		}
-		for _, id := range batch {
-			known[string(id)] = id
-		}
-		for _, j := range ended {
-			if m := j.Spec.Array; m != nil && j.State != entropy.Succeeded && !isLatest(m.Of, j.ID) {
-				delete(known, string(j.ID))
-			}
-		}
-	}
-	return known
-}
-
-// latestFailures returns a function that reports whether an unsuccessful member is certainly its own latest run. It lists
-// each array once.
-func latestFailures(ctx context.Context, s Client) func(array, member entropy.JobID) bool {
-	listed := make(map[entropy.JobID]bool) // the arrays, and their latest runs that did not succeed
-	return func(array, member entropy.JobID) bool {
-		if !listed[array] {
-			listed[array] = true
-			f := entropy.JobFilter{Array: array, States: []entropy.State{entropy.Failed, entropy.Canceled}, OmitEnv: true}
-			for j, err := range pages.Jobs(ctx, s.Jobs, f) {
-				if err == nil {
-					listed[j.ID] = true
-				}
-			}
-		}
-		return listed[member]
-	}
 }

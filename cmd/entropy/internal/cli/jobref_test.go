@@ -50,11 +50,6 @@ func (s *jobList) Jobs(_ context.Context, f entropy.JobFilter) (page entropy.Job
 	return page, nil
 }
 
-func (s *jobList) Wait(context.Context, []entropy.JobID, time.Duration) ([]*entropy.Job, error) {
-	s.requests++
-	return nil, nil
-}
-
 func TestResolveJob(t *testing.T) {
 	named := func(id entropy.JobID, number uint64, name string) *entropy.Job {
 		return &entropy.Job{ID: id, Number: number, Spec: entropy.JobSpec{Name: name}}
@@ -81,18 +76,6 @@ func TestResolveJob(t *testing.T) {
 		if got != want {
 			t.Errorf("%q: got %q, want %q", ref, got, want)
 		}
-	}
-}
-
-func TestResolveJobsSavesRequests(t *testing.T) {
-	s := new(jobList)
-	refs := []string{generated, generated + ".3"}
-	for i := range entropy.MaxBatch - 1 {
-		refs = append(refs, fmt.Sprint("job-", i))
-	}
-	ids, err := new(cli.App).ResolveJobs(t.Context(), s, refs)
-	if err != nil || len(ids) != len(refs) || s.requests != 1 {
-		t.Errorf("%d IDs in %d requests, %v; want %d in 1", len(ids), s.requests, err, len(refs))
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 	"github.com/entropy-fabric/entropy/internal/jobref"
 )
@@ -35,11 +37,11 @@ func ConnectJob(ctx context.Context, a *App, ref string) (Client, entropy.JobID,
 
 // FindJob returns the job that ref identifies. Unlike [ConnectJob], it fails at once if the control plane is unreachable.
 func FindJob(ctx context.Context, a *App, service Client, ref string) (*entropy.Job, error) {
-	id, err := a.ResolveJob(ctx, service, ref)
-	if err != nil {
+	if err := core.ValidateID("job ID", ref); ref == "" {
 		return nil, err
 	}
-	return service.Job(ctx, id)
+	found, err := service.ResolveJob(ctx, jobs.Ref{Text: ref, Unique: a.uniqueNames})
+	return a.noted(found).Job, err
 }
 
 // ConnectJobs connects to the control plane and resolves the job references in args to distinct IDs, in order. All are

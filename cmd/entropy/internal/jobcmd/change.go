@@ -14,7 +14,6 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/reruns"
-	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const cancelLong = `Cancel jobs. A queued job is canceled immediately. A running job is canceled once its
@@ -40,22 +39,15 @@ func cancelCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "`TEXT` to record as the reason in the event log")
 	c.Flags().StringVar(&r.Filter.User, "user", "", "select jobs submitted by this `USER`")
 	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
-		var actors []*entropy.Job
-		var client cli.Client
-		defer func() { noteCanceledActors(ctx, a, client, actors) }()
-		cancel := func(service cli.Client, ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
-			j, err := service.Cancel(ctx, id, op)
-			if err == nil && j.Spec.Named != nil {
-				client, actors = service, append(actors, j)
-			}
-			return j, err
-		}
-		return changeJobs(ctx, a, args, r.Operation.Reason, cancel, func(j *entropy.Job) string {
+		cancel := &change{bulk: r, reason: r.Operation.Reason, do: cli.Client.Cancel, say: func(j *entropy.Job) string {
 			if j.State.Terminal() {
 				return string(j.ID) + "  " + string(j.State)
 			}
 			return string(j.ID) + "  cancel requested, " + string(j.State) + " until its processes are gone"
-		})
+		}}
+		err := cancel.apply(ctx, a, args)
+		noteCanceledActors(ctx, a, cancel.service, cancel.actors)
+		return err
 	})
 }
 
@@ -121,7 +113,7 @@ func retryCommand(a *cli.App) *cobra.Command {
 			}
 			return j, err
 		}
-		return changeJobs(ctx, a, args, r.Operation.Reason, retry, func(j *entropy.Job) string { return string(j.ID) })
+		return (&change{reason: r.Operation.Reason, do: retry, say: func(j *entropy.Job) string { return string(j.ID) }}).apply(ctx, a, args)
 	})
 }
 
@@ -192,40 +184,4 @@ func warnOfStaleDependents(ctx context.Context, a *cli.App, service cli.Client, 
 	if len(stale) > 0 {
 		a.Notef("warning: dependents that already ran because of :end are not retried, so they keep their old results: %s", cli.Printable(human.Some(stale, 5)))
 	}
-}
-
-// Changer applies an operation to a job or array.
-type Changer func(cli.Client, context.Context, entropy.JobID, entropy.Operation) (*entropy.Job, error)
-
-// changeJobs calls the do function for each job in args. Each job gets its own operation ID, which makes retries
-// idempotent. A rejected job does not stop the others, and the first error sets the exit code.
-func changeJobs(ctx context.Context, a *cli.App, args []string, reason string, do Changer, say func(*entropy.Job) string) error {
-	service, ids, err := cli.ConnectJobs(ctx, a, args)
-	if err != nil {
-		return err
-	}
-	p := a.NewPatience(cli.SendPatience)
-	var first error
-	for _, id := range ids {
-		op := entropy.Operation{ID: entropy.NewID(), Reason: reason}
-		var j *entropy.Job
-		err := p.Do(ctx, func() (err error) {
-			j, err = do(service, ctx, id, op)
-			return err
-		})
-		if err == nil {
-			err = a.One(j, func() error { return a.Printf("%s\n", say(j)) })
-		}
-		switch {
-		case err == nil:
-		case ctx.Err() != nil || retry.Transient(err):
-			return err // the remaining jobs would fail too
-		case first == nil:
-			first = err
-		default:
-			message, _ := cli.Describe(err)
-			a.Notef("%s", message)
-		}
-	}
-	return first
 }

@@ -21,7 +21,7 @@ func holdCommand(a *cli.App) *cobra.Command {
 		Example: "  entropy hold --queue night --reason 'cooling is down' --yes"}
 	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "`TEXT` to record as the reason in the event log")
 	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
-		return changeJobs(ctx, a, args, r.Operation.Reason, cli.Client.Hold, idAndState)
+		return (&change{bulk: r, reason: r.Operation.Reason, do: cli.Client.Hold, say: idAndState}).apply(ctx, a, args)
 	})
 }
 
@@ -46,9 +46,9 @@ func releaseCommand(a *cli.App) *cobra.Command {
 	}
 	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
 		if *skip > 0 {
-			return changeJobs(ctx, a, args, "", skipMessage(*skip), idAndState)
+			return (&change{do: skipMessage(*skip), say: idAndState}).apply(ctx, a, args)
 		}
-		return changeJobs(ctx, a, args, "", cli.Client.Release, idAndState)
+		return (&change{bulk: r, do: cli.Client.Release, say: idAndState}).apply(ctx, a, args)
 	})
 }
 
@@ -70,6 +70,7 @@ func prioritizeCommand(a *cli.App) *cobra.Command {
 		set := func(s cli.Client, ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
 			return s.Prioritize(ctx, id, r.Priority, op)
 		}
-		return changeJobs(ctx, a, args, "", set, func(j *entropy.Job) string { return string(j.ID) + "  priority " + strconv.Itoa(r.Priority) })
+		say := func(j *entropy.Job) string { return string(j.ID) + "  priority " + strconv.Itoa(r.Priority) }
+		return (&change{bulk: r, do: set, say: say}).apply(ctx, a, args)
 	})
 }

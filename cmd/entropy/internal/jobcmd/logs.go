@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -79,8 +80,9 @@ func logs(ctx context.Context, a *cli.App, f logsFlags, ref string) error {
 	if err != nil {
 		return err
 	}
-	checked := &checkedLogs{Client: service}
-	if err := newLogPrinter(a, checked, f).jobOrArray(ctx, id); err != nil || checked.missing == nil {
+	paged := &pagedLogs{Client: service}
+	checked := &checkedLogs{Client: paged}
+	if err := newLogPrinter(a, checked, f).jobOrArray(ctx, paged, id); err != nil || checked.missing == nil {
 		return err
 	}
 	if !cli.IsTerminal(a.Stdout) || f.whole {
@@ -90,25 +92,47 @@ func logs(ctx context.Context, a *cli.App, f logsFlags, ref string) error {
 	return nil
 }
 
-// jobOrArray prints the logs of a job, or of an array's members.
-func (p *logPrinter) jobOrArray(ctx context.Context, id entropy.JobID) error {
-	a, service := p.a, p.service
-	err := p.job(ctx, id)
-	if entropy.ErrorCode(err) == entropy.CodeNotFound { // an array has no log of its own
-		if j, missing := service.Job(ctx, id); missing == nil && j.Array != nil {
-			return p.array(ctx, j)
-		}
-	}
+// jobOrArray prints the logs of a job, or of an array's members. The printer's client must read through paged.
+func (p *logPrinter) jobOrArray(ctx context.Context, paged *pagedLogs, id entropy.JobID) error {
+	page, err := paged.load(ctx, p.a, id, p.flags.pageQuery(""))
 	if err != nil {
 		return err
 	}
-	if j, err := service.Job(ctx, id); err == nil {
-		if j.State == entropy.Failed && j.StartedAt == nil && j.Message != "" { // this explains its empty log
-			a.Notef("job %s failed before it started: %s", cli.JobRef(j), cli.Printable(j.Message))
-		}
-		p.warnIncomplete(ctx, j)
+	j := page.Job
+	if p.flags.follow = p.flags.follow && !j.State.Terminal(); p.flags.follow {
+		*paged = pagedLogs{Client: paged.Client} // the page will be outdated
 	}
+	switch {
+	case j.Array != nil && p.flags.follow:
+		return p.arrayLogs(j).follow(ctx)
+	case j.Array != nil:
+		return p.arrayLogs(j).printPages(ctx, paged, page)
+	}
+	if err := p.job(ctx, j.ID); err != nil {
+		return err
+	}
+	if p.flags.follow {
+		if j, err = p.service.Job(ctx, j.ID); err != nil {
+			return nil //nolint:nilerr // only the notes are missing
+		}
+	}
+	if j.State == entropy.Failed && j.StartedAt == nil && j.Message != "" { // this explains its empty log
+		p.a.Notef("job %s failed before it started: %s", cli.JobRef(j), cli.Printable(j.Message))
+	}
+	p.warnIncomplete(ctx, j)
 	return nil
+}
+
+// pageQuery asks for the chunks that a printer with these flags reads first.
+func (f *logsFlags) pageQuery(cursor string) service.OutputQuery {
+	q := service.OutputQuery{Attempt: f.attempt, Member: max(f.member, 0), Tail: f.tail, OmitEnv: true, Cursor: cursor}
+	if f.stderr {
+		q.Stream = "stderr"
+	}
+	if f.lines != nil {
+		q.Tail = linesWindow
+	}
+	return q
 }
 
 // checkedLogs wraps a client, to learn whether any of the output that is read is missing.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/pages"
 	"github.com/entropy-fabric/entropy/internal/reruns"
@@ -50,17 +51,44 @@ type runLog struct {
 	writer *lineWriter
 }
 
-// array prints the logs of an array's members. With -f it polls them until the array has ended.
-func (p *logPrinter) array(ctx context.Context, array *entropy.Job) error {
+func (p *logPrinter) arrayLogs(array *entropy.Job) *arrayLogs {
 	p.stdout, p.stderr = &mergedLines{w: p.stdout}, &mergedLines{w: p.stderr}
-	l := &arrayLogs{logPrinter: p, array: array, open: map[entropy.JobID]*runLogs{}, done: map[entropy.JobID]bool{}}
+	return &arrayLogs{logPrinter: p, array: array, open: map[entropy.JobID]*runLogs{}, done: map[entropy.JobID]bool{}}
+}
+
+// printPages prints the members' output so far, from the given page on.
+func (l *arrayLogs) printPages(ctx context.Context, paged *pagedLogs, page service.OutputPage) (err error) {
+	var all []*entropy.Job
+	for {
+		first := len(all)
+		for _, out := range page.Outputs {
+			all = append(all, out.Job)
+		}
+		if page.Next == "" {
+			err = reruns.CheckLatest(ctx, l.array, all)
+		}
+		if err == nil {
+			err = l.round(ctx, all[first:], true)
+		}
+		if err != nil || page.Next == "" {
+			return err
+		}
+		if page, err = paged.load(ctx, l.a, l.array.ID, l.flags.pageQuery(page.Next)); err != nil {
+			return err
+		}
+	}
+}
+
+// follow polls the members until the array has ended.
+func (l *arrayLogs) follow(ctx context.Context) error {
+	p, array := l.logPrinter, l.array
 	defer func() {
 		for _, r := range l.open {
 			r.flush()
 		}
 	}()
 	patience := p.a.NewPatience(cli.WatchPatience)
-	for last := !p.flags.follow || array.State.Terminal(); ; {
+	for last := false; ; {
 		var members []*entropy.Job
 		began := p.a.Now()
 		err := patience.Do(ctx, func() (err error) {
@@ -156,8 +184,10 @@ func (l *arrayLogs) read(ctx context.Context, r *runLogs) error {
 		return err
 	}
 	var newest entropy.LogChunk
+	q := r.flags.pageQuery("")
 	err := l.a.NewPatience(cli.WatchPatience).Do(ctx, func() (err error) {
-		newest, err = l.service.Log(ctx, entropy.LogQuery{JobID: r.job.ID, Stream: "stdout", Attempt: r.flags.attempt, Offset: -1, Limit: 1})
+		newest, err = l.service.Log(ctx, entropy.LogQuery{JobID: r.job.ID, Stream: cmp.Or(q.Stream, "stdout"), Attempt: q.Attempt, Member: q.Member,
+			Offset: -q.Tail, Limit: 1})
 		return err
 	})
 	if err != nil || newest.Attempt <= r.attempt {

@@ -11,6 +11,9 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
+// linesWindow is the number of bytes in which the last lines of a log are sought first.
+const linesWindow = 64 << 10
+
 // logPrinter prints a job's output streams according to the flags of "entropy logs".
 type logPrinter struct {
 	a       *cli.App
@@ -90,7 +93,7 @@ func (l *logReader) print(ctx context.Context, q entropy.LogQuery, follow, later
 // printLast writes the last n lines of a log and returns the query for what follows
 // them. Logs are addressed in bytes, so it reads a growing window from the end.
 func (l *logReader) printLast(ctx context.Context, q entropy.LogQuery, n int) (entropy.LogQuery, error) {
-	for window := int64(64 << 10); ; window *= 4 {
+	for window := int64(linesWindow); ; window *= 4 {
 		var text bytes.Buffer
 		buffered := *l
 		buffered.out, q.Offset = &text, -window
