@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import time
 from concurrent import futures
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Optional, Sequence, TypeVar, Union, overload
 
-from . import files
-from .download import CONCURRENCY
+from . import logs
 from .ends import Ends
 from .errors import Conflict, JobFailed
-from .fetch import fetch
 from .job import FRESH, Expected, Job
 from .logs import WAIT
 from .stopped import StopCheck
@@ -19,6 +16,7 @@ from .values import Duration, seconds
 
 if TYPE_CHECKING:
     import os
+    from pathlib import Path
 
     from .client import Client
     from .pool import JobFuture
@@ -37,11 +35,12 @@ class JobArray(Sequence[Job]):
     which ``after`` and the command line accept to refer to all of them. A member that was
     retried means its latest run."""
 
-    def __init__(self, client: "Client", id: str, jobs: Sequence[Job]) -> None:
+    def __init__(self, client: "Client", id: str, jobs: Sequence[Job], whole: Optional[Job] = None) -> None:
         """Used by the client; call ``Client.map`` or ``Client.array`` instead."""
         self.id, self._client, self._jobs = id, client, list(jobs)
         self._indexes = [str(index_of(job)) for job in self._jobs]
-        self._whole, self._retries = Job(client, {"id": id}), None  # the retries that _jobs includes
+        self._whole = whole or Job(client, {"id": id})
+        self._retries = (self._whole._info.get("array") or {}).get("retries")  # the retries that _jobs includes
         self._heard = time.monotonic()
 
     def _latest(self, heard: bool = False) -> List[Job]:
@@ -99,11 +98,17 @@ class JobArray(Sequence[Job]):
         """Waits for all, and returns the result of each. Raises JobFailed for the first that
         did not succeed."""
         self.wait(timeout)
-        return [job.result() for job in self._jobs]
+        outputs = {output["job"]["id"]: output for output in logs.outputs(self._client.transport, self.id)} if self._jobs else {}
+        return [job._result_from(outputs.pop(job.id)) if job.id in outputs else job.result() for job in self._jobs]
 
     def download(self, directory: "str | os.PathLike[str]", names: Optional[Iterable[str]] = None) -> List[Path]:
         """Downloads each job's artifacts into a subdirectory named after its index. It then raises
         JobFailed if a member did not succeed, or Conflict if one is unfinished."""
+        from pathlib import Path
+
+        from . import files
+        from .download import CONCURRENCY
+
         names = None if names is None else [names] if isinstance(names, str) else list(names)
         jobs = self._latest()
         missing = [index for index, job in zip(self._indexes, jobs) if job.state != "succeeded"]
@@ -126,6 +131,8 @@ class JobArray(Sequence[Job]):
 
     def fetch(self, directory: "str | os.PathLike[str] | None" = None) -> List[Path]:
         """Like ``Job.fetch``, for all members. Files arrive where the program wrote them."""
+        from .fetch import fetch
+
         return fetch(self._client.transport, self.id, directory)
 
     def with_retries(self) -> "JobArray":

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 import os
-import tempfile
 from typing import Any
 
 from .values import plain
@@ -28,6 +26,9 @@ def name() -> str:
 def child_key(submission: Any) -> str:
     """Names a submission by its content, and by how often this attempt has made it. The next
     attempt gets the same keys. The count is in a file, which the attempt's processes share."""
+    import hashlib
+    import tempfile
+
     submission = dict(submission)
     submission["spec"] = {k: v for k, v in {**submission["spec"], **submission.pop(STABLE, {})}.items() if v is not None}
     ignored = WORK_LABEL, POOL_LABEL  # earlier releases had neither

@@ -144,3 +144,10 @@ def with_code(error: E, coded: Optional[Mapping[str, Any]]) -> E:
     if own := _rejections.get(error.code):
         error.__class__ = own if issubclass(own, type(error)) else type(own.__name__, (type(error), own), {})
     return error
+
+
+def warn(message: str, *args: object) -> None:
+    """Logs a warning. Modules that every client imports use it, because importing logging takes longer than they do."""
+    import logging
+
+    logging.getLogger("entropy_fabric").warning(message, *args, stacklevel=2)

@@ -7,14 +7,10 @@ import threading
 import time
 import warnings
 from datetime import datetime
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Literal, Mapping, NamedTuple, Optional, Union, overload
 
-from . import files, logs, mail, reasons
-from .edit import edit
+from . import logs, reasons
 from .errors import EntropyError, JobCanceled, JobFailed, NotFound, Unavailable, with_code
-from .fetch import fetch
-from .files import File
 from .notes import log_notes
 from .stopped import warn_if_stopped
 from .transit import await_files, check_arrived
@@ -23,8 +19,10 @@ from .values import Duration, read_time, seconds
 
 if TYPE_CHECKING:
     import os
+    from pathlib import Path
 
     from .client import Client
+    from .files import File, Wanted
 
 ENDS = ("succeeded", "failed", "canceled")
 FRESH = 1.0  # seconds for which an answer counts as the present state
@@ -285,9 +283,23 @@ class Job:
         self.wait(timeout)
         if self._info["state"] != "succeeded":
             raise self._failure()
-        if self.info.get("handler"):
-            return self.info.get("result")
-        return logs.read(self._client.transport, self.id, "stdout", 0, 0)
+        return self._value(self.info)
+
+    def _result_from(self, output: Mapping[str, Any]) -> Any:
+        """Is like ``result``, but takes what it can from the job's entry in a page of output."""
+        info = output["job"]
+        if info["state"] != "succeeded":
+            return self.result()
+        with self._hearing:
+            if not self._over():
+                self._info, self._heard, self._whole = dict(info), time.monotonic(), False
+        log_notes(info)
+        return self._value(info, output.get("stdout") or ())
+
+    def _value(self, info: Mapping[str, Any], known: Iterable[Dict[str, Any]] = ()) -> Any:
+        if info.get("handler"):
+            return info.get("result")
+        return logs.read_bytes(self._client.transport, self.id, "stdout", 0, known=known).decode("utf-8", "replace")
 
     def output(self, timeout: Optional[Duration] = None) -> bytes:
         """Waits until the job finishes, and returns its standard output, byte for byte. Raises
@@ -338,9 +350,13 @@ class Job:
 
     def files(self, attempt: int = 0) -> List[File]:
         """Returns the job's artifacts, or those of a failed attempt. It waits for those of a canceled job."""
+        from .files import File
+
         return [File(f.name, f.size, f.sha256, f.mode) for f in self._stored(attempt).values()]
 
-    def _stored(self, attempt: int = 0) -> Dict[str, files.Wanted]:
+    def _stored(self, attempt: int = 0) -> Dict[str, Wanted]:
+        from . import files
+
         shipped = self.info["spec"].get("batch") and self.info["spec"].get("project")
         if shipped:
             self.refresh()
@@ -357,6 +373,8 @@ class Job:
         return self._read(name, 0)
 
     def _read(self, name: str, attempt: int) -> bytes:
+        from . import files
+
         known = [a for a in self._info.get("artifacts") or () if a["name"] == name]
         found = files.stored(self._client.transport, self.id, 0, files.listed(known)) or self._stored(attempt)
         if name not in found:
@@ -367,12 +385,18 @@ class Job:
         """Downloads the named artifacts, or all of them, into a directory and returns their
         paths. Each file is verified against its SHA-256. Raises Conflict if they wait on a worker,
         and JobFailed if the job did not succeed and no attempt is given."""
+        from pathlib import Path
+
+        from . import files
+
         wanted = self._downloads(Path(directory), names, attempt)
         if not attempt and self.state in ("failed", "canceled"):
             raise JobFailed(f"job {self.id} did not succeed", "for the files that it left, call fetch(), or download() with attempt=", job=self)
         return files.save(self._client.transport, wanted)
 
-    def _downloads(self, directory: Path, names: Union[str, Iterable[str], None], attempt: int = 0) -> Dict[Path, files.Wanted]:
+    def _downloads(self, directory: Path, names: Union[str, Iterable[str], None], attempt: int = 0) -> Dict[Path, Wanted]:
+        from . import files
+
         if not attempt:
             check_arrived(self._client, self)
         found = self._stored(attempt)
@@ -386,6 +410,8 @@ class Job:
         """Writes what the finished job wrote in its directory, and its other artifacts, into a directory, and returns
         the paths. It runs ``entropy fetch``, which must be in ``PATH``, and logs its warnings.
         For a job that you submitted on this host with ``--here`` or ``sbatch``, the default is its own directory."""
+        from .fetch import fetch
+
         return fetch(self._client.transport, self.id, directory)
 
     # What can be done to it.
@@ -405,23 +431,31 @@ class Job:
     def edit(self, command: Optional[List[Any]] = None, **changes: Any) -> "Job":
         """Changes this unfinished job, with the keywords of ``submit``; None removes a setting. A running
         attempt gets only a new ``run_timeout``. Raises Conflict if its worker does not accept that."""
+        from .edit import edit
+
         return self.hear(edit(self._client, self.id, command, changes))
 
     def send(self, body: Any, *, key: Optional[str] = None, delay: Optional[Duration] = None) -> int:
         """Stores a message, as JSON, in the mailbox of an actor, and returns its number. With a
         ``key``, the actor gets the message once, however often it is sent. With a ``delay`` it
         gets it later, and the number is 0."""
+        from . import mail
+
         return mail.send(self._client, self.id, body, key, None if delay is None else seconds(delay))
 
     def ask(self, body: Any, timeout: Duration, *, key: Optional[str] = None) -> Any:
         """Sends a message, and returns the actor's reply. Raises TimeoutError, or Conflict if the
         actor ends without a reply. The message stays in the mailbox either way."""
+        from . import mail
+
         limit = seconds(timeout)
         return mail.ask(self._client, self.id, body, key, limit)
 
     def signal(self, signal: Union[str, int]) -> None:
         """Sends a signal, such as "USR1" or ``signal.SIGHUP``, to the first process of a running
         command. It is sent at most once, so the request is not retried."""
+        from . import mail
+
         mail.signal(self._client, self.id, signal)
 
     def _change(self, verb: str, reason: str) -> "Job":

@@ -7,7 +7,7 @@ import codecs
 import contextlib
 import logging
 import re
-from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, Tuple
+from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, Optional, Tuple
 
 from . import reasons
 from .errors import EntropyError, OutputCut
@@ -29,17 +29,29 @@ def read(transport: Transport, job: str, stream: str, attempt: int, tail: int) -
     return read_bytes(transport, job, stream, attempt, tail).decode("utf-8", "replace")
 
 
-def read_bytes(transport: Transport, job: str, stream: str, attempt: int, tail: int = 0) -> bytes:
-    """Returns what the job has written so far. Without a tail, it raises OutputCut if a part is missing."""
+def read_bytes(transport: Transport, job: str, stream: str, attempt: int, tail: int = 0, known: Iterable[Dict[str, Any]] = ()) -> bytes:
+    """Returns what the job has written so far. Without a tail, it raises OutputCut if a part is missing.
+    ``known`` has the first chunks, from a page of output."""
     query: Dict[str, Any] = {"stream": stream, "attempt": attempt or None, "offset": -tail if tail else None}
-    data = bytearray()
+    data, ahead = bytearray(), iter(known)
     while True:
-        piece, chunk = _chunk(transport, job, query, 0)
+        piece, chunk = _chunk(transport, job, query, 0, next(ahead, None))
         data += piece
         if not tail:
             _check_whole(job, chunk)
         if chunk.get("eof") or not piece:
             return bytes(data)
+
+
+def outputs(transport: Transport, array: str) -> Iterator[Dict[str, Any]]:
+    """Yields the members of an array, each as its record and the first chunks of its standard output."""
+    query = {"stream": "stdout"}
+    while True:
+        page = transport.call("GET", route("/v1/jobs/{}/output", array), query=query)
+        yield from page["outputs"]
+        if not page.get("next"):
+            return
+        query["cursor"] = page["next"]
 
 
 def _check_whole(job: str, chunk: Dict[str, Any]) -> None:
@@ -93,10 +105,10 @@ def _pieces(transport: Transport, job: str, query: Dict[str, Any], flags: Dict[s
             return
 
 
-def _chunk(transport: Transport, job: str, query: Dict[str, Any], wait: float) -> Tuple[bytes, Dict[str, Any]]:
-    """Reads one piece. The query then asks for what follows it."""
-    chunk = transport.call("GET", route("/v1/jobs/{}/logs", job), query={**query, "wait": "%gs" % wait if wait else None},
-                           wait=wait, patience=float("inf") if wait else None)
+def _chunk(transport: Transport, job: str, query: Dict[str, Any], wait: float, known: Optional[Dict[str, Any]] = None) -> Tuple[bytes, Dict[str, Any]]:
+    """Reads one piece, unless its chunk is known. The query then asks for what follows it."""
+    chunk = known or transport.call("GET", route("/v1/jobs/{}/logs", job), query={**query, "wait": "%gs" % wait if wait else None},
+                                    wait=wait, patience=float("inf") if wait else None)
     if chunk.get("attempt"):  # else none has started yet
         query.update(attempt=chunk["attempt"], offset=chunk["next"], cursor=chunk.get("cursor"))
     return base64.b64decode(chunk.get("data") or ""), chunk

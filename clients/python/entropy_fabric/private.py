@@ -2,18 +2,12 @@
 
 from __future__ import annotations
 
-import logging
 import os
-import shutil
 import socket
-import subprocess
 from collections.abc import Mapping
-from pathlib import Path
 from urllib.parse import urlsplit
 
-from .errors import Unavailable
-
-log = logging.getLogger("entropy_fabric")
+from .errors import Unavailable, warn
 
 _CONFIGURING = "ENTROPY_SERVER", "ENTROPY_TOKEN", "ENTROPY_TOKEN_FILE", "ENTROPY_JOB_ID"
 
@@ -33,6 +27,9 @@ def resume(data: str, config: str, environ: Mapping[str, str]) -> bool:
         return False
     if _read(data, "control.url") and not _refuses(url):
         return True
+    import shutil
+    import subprocess
+
     program = shutil.which("entropy", path=environ.get("PATH"))
     if not program:
         raise Unavailable("your private cluster has stopped, and the program entropy is not in PATH",
@@ -42,7 +39,7 @@ def resume(data: str, config: str, environ: Mapping[str, str]) -> bool:
     if done.returncode:
         raise Unavailable("your private cluster has stopped: " + "; ".join(lines), "see what `entropy status` reports", "unavailable")
     for line in lines:
-        log.warning("%s", line)
+        warn("%s", line)
     return True
 
 
@@ -57,6 +54,7 @@ def _refuses(url: str) -> bool:
 
 def _read(*path: str) -> str:
     try:
-        return Path(*path).read_text("utf-8", "replace").strip()
+        with open(os.path.join(*path), encoding="utf-8", errors="replace") as f:
+            return f.read().strip()
     except OSError:  # an account without such a cluster has no file, or may not read it
         return ""

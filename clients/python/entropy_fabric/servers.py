@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import re
-import tempfile
 from urllib.parse import urlsplit
 
-from . import _locate, private
+from . import private
+from .errors import warn
 from .settings import Settings, on_loopback
-
-log = logging.getLogger("entropy_fabric")
 
 MAX_STANDBYS = 8  # addresses that are taken from one answer or from the file
 _URL = re.compile(r"(https?)://([\w.-]+|\[[0-9a-fA-F:.]+\]):(\d{1,5})", re.ASCII)
@@ -33,6 +30,8 @@ class Servers:
 
     def discover(self) -> list[str]:
         """Returns the URLs on the local networks that claim to serve a login's cluster."""
+        from . import _locate
+
         return self._verifiable(_locate.find(self.cluster)) if self.cluster else []
 
     def candidates(self, current: str) -> list[str]:
@@ -56,7 +55,7 @@ class Servers:
             try:
                 self._write(servers)
             except OSError as e:
-                log.warning("cannot save the standby's address, so this login may not follow a failover: %s", e)
+                warn("cannot save the standby's address, so this login may not follow a failover: %s", e)
 
     def _verifiable(self, servers: list[str]) -> list[str]:
         """Returns the servers that must prove as much as the configured one. Plain HTTP only leads from loopback to loopback."""
@@ -76,6 +75,8 @@ class Servers:
         if not servers:
             os.remove(self._file)
             return
+        import tempfile
+
         with tempfile.TemporaryDirectory(dir=os.path.dirname(self._file)) as directory:
             with open(os.path.join(directory, "servers"), "w", encoding="utf-8") as f:
                 f.write("\n".join(servers) + "\n")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import ipaddress
 import json
 import os
@@ -49,6 +48,8 @@ def _standbys_file(server: str, ticket: Ticket, kept: Mapping[str, str], environ
         return os.path.join(os.path.dirname(environ["ENTROPY_PROGRESS"]), "entropy.servers")
     if kept.get("server") != server or not kept.get("token", "").endswith(ticket.secret):
         return ""
+    import hashlib
+
     return os.path.join(_config_dir(environ), "login-%s.servers" % hashlib.sha256((server + " " + kept["token"]).encode()).hexdigest()[:16])
 
 

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import http.client
 import json
-import logging
 import os
-import queue
-import random
 import socket
 import ssl
 import threading
@@ -16,12 +13,10 @@ from typing import IO, Any, Callable, Dict, Iterator, List, Mapping, Optional, U
 from urllib.parse import quote, urlencode, urlsplit
 
 from . import attempt, compress
-from .errors import EntropyError, InvalidRequest, NotFound, OutcomeUnknown, Unavailable, error_of
+from .errors import EntropyError, InvalidRequest, NotFound, OutcomeUnknown, Unavailable, error_of, warn
 from .servers import Servers
 from .settings import Settings, on_loopback
 from .values import plain
-
-log = logging.getLogger("entropy_fabric")
 
 LEVEL = 2  # core.Level of this release
 REQUEST_TIMEOUT = 30.0  # seconds that a call may take that neither waits nor moves files
@@ -122,14 +117,14 @@ class Transport:
                 if not since:
                     since = now
                     if limit > FIRST_CONTACT:
-                        log.warning("no response, retrying: %s", e.message)
+                        warn("no response, retrying: %s", e.message)
                 if now - since + pause > limit:
                     raise unknown or e  # what came after it does not make it known
-                time.sleep(pause * random.uniform(0.5, 1))
+                time.sleep(pause * (0.5 + os.urandom(1)[0] / 510))
                 pause = min(2 * pause, PAUSES[1])
             else:
                 if since:
-                    log.warning("%s is responding again", self.server)
+                    warn("%s is responding again", self.server)
                 return answer
 
     def open(self, method: str, path: str, body: Union[bytes, IO[bytes], Iterator[bytes], None] = None, query: Optional[Mapping[str, Any]] = None,
@@ -153,6 +148,8 @@ class Transport:
 
     def _newest(self, servers: List[str]) -> str:
         """Returns the first server with the highest epoch, or "" if none answers."""
+        import queue
+
         answers: "queue.Queue[tuple[int, str]]" = queue.Queue()
         for server in servers:
             threading.Thread(target=lambda s: answers.put((self._epoch_at(s), s)), args=(server,), daemon=True).start()

@@ -10,7 +10,6 @@ cluster, is sent the credential. Its address does not matter: it may move.
 
 from __future__ import annotations
 
-import hashlib
 import os
 import re
 import socket
@@ -60,6 +59,8 @@ def key_of(certificate: bytes) -> str:
         at = _element(certificate, at)[1]
     for _ in range(5):  # serial number, algorithm, issuer, validity, subject
         at = _element(certificate, at)[1]
+    import hashlib
+
     return hashlib.sha256(certificate[at:_element(certificate, at)[1]]).hexdigest()
 
 

@@ -15,7 +15,7 @@ from .values import Duration, seconds
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-    from .spec import JobKeywords, Word
+    from .keywords import JobKeywords, Word
     from .transport import Transport
 
 MAX_NAME = 256  # bytes in the name of an actor or a timer

@@ -38,7 +38,7 @@ func TestEveryFieldCanBeSet(t *testing.T) {
 		}
 		return string(b)
 	}
-	python, openapi := read("clients/python/entropy_fabric/spec.py"), read("cluster/api/openapi.yaml")
+	python, openapi := read("clients/python/entropy_fabric/keywords.py"), read("cluster/api/openapi.yaml")
 	_, openapi, _ = strings.Cut(openapi, "\n    JobSpec:\n")
 	openapi = regexp.MustCompile(`\n    \w`).Split(openapi, 2)[0]
 
@@ -66,7 +66,7 @@ func TestEveryFieldCanBeSet(t *testing.T) {
 			t.Errorf("%s needs a row in options, or a place among the keys that only job files have", key)
 		}
 		if !strings.Contains(python, "\n    "+key+": ") {
-			t.Errorf("JobKeywords in spec.py lacks %s", key)
+			t.Errorf("JobKeywords in keywords.py lacks %s", key)
 		}
 	}
 }
