@@ -12,5 +12,5 @@
 //
 // The building blocks are subpackages: stat (estimators and tests), sketch (histograms), baseline (normal behavior),
 // detect (change detection), sequence (order of steps) and series (numeric streams). Packages score and generate
-// measure their accuracy.
+// measure their accuracy. METHODS.md describes the statistics, and ACCURACY.md the measurements.
 package analyzer

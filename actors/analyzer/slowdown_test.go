@@ -147,7 +147,7 @@ func TestMutedRunsAreNoEvidence(t *testing.T) {
 	}
 }
 
-// TestDoubledLeadTimes gives the figures in docs/analysis/accuracy.md.
+// TestDoubledLeadTimes gives the figures in ACCURACY.md.
 func TestDoubledLeadTimes(t *testing.T) {
 	for name, c := range map[string]struct {
 		days  func(*rand.Rand) float64

@@ -33,7 +33,7 @@ func TestContentsOfTheManual(t *testing.T) {
 	names, text := pages(t)
 	for _, name := range names {
 		page, inManual := strings.CutPrefix(name, "docs/")
-		if inManual && page != "README.md" && !strings.HasPrefix(page, "development/adr/") && !strings.Contains(text["docs/README.md"], "]("+page+")") {
+		if inManual && page != "README.md" && !strings.Contains(text["docs/README.md"], "]("+page+")") {
 			t.Errorf("docs/README.md does not list %s", page)
 		}
 	}

@@ -35,7 +35,7 @@ const usage = `entropysim simulates Entropy's scheduler in virtual time.
   entropysim expected              check the 80 % range of expected times on a workload log
   entropysim scale                 estimate the load on several control planes
 
-Add -h for the flags of a command. See docs/development/simulator.md.
+Add -h for the flags of a command. See cmd/entropysim/README.md.
 `
 
 // run runs a subcommand and returns the exit code, which is 0 if all invariants held.

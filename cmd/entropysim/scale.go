@@ -14,7 +14,7 @@ func scaleCommand(args []string, stdout, stderr io.Writer) int {
 	var f scale.Fleet
 	flags := newFlags("entropysim scale",
 		"entropysim scale estimates the load when a fleet's queues are spread over 1 to 32 control "+
-			"planes.\nThe model is described in docs/development/scaling-proposal.md.\n", stderr)
+			"planes.\nThe model is described in cmd/entropysim/internal/scale/README.md.\n", stderr)
 	flags.IntVar(&f.Workers, "workers", 100_000, "number of workers")
 	flags.IntVar(&f.Slots, "slots", 8, "slots per worker")
 	flags.IntVar(&f.Queues, "queues", 200, "number of queues; their sizes follow Zipf's law")

@@ -46,7 +46,7 @@ an SWF trace becomes one worker with all its processors.
 
 Outages come from a CSV file (header: at,for,what; "what" is a worker such as w1, a rack, all or
 control), are generated from -mtbf and -mttr, or both. To get a trace and its outages from a real
-cluster, use entropy journal export. The results are explained in docs/development/simulator.md.
+cluster, use entropy journal export. The results are explained in cmd/entropysim/README.md.
 `
 
 // studyOptions are the flags of a study.

@@ -39,7 +39,7 @@ func past(r *stat.Rand, q []float64, base float64, n int) *baseline.Past {
 	return p
 }
 
-// proves E-4: the four tests have the false positive rate, and about the detection rate, that docs/analysis/accuracy.md
+// proves E-4: the four tests have the false positive rate, and about the detection rate, that ../ACCURACY.md
 // states for windows of 50 observations and p < 0.001.
 func TestSizeAndPower(t *testing.T) {
 	const n, reps = 50, 600

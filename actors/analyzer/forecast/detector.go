@@ -2,7 +2,7 @@
 // forecast's usual error. There are two forecasts: a jump is far from the mean of the last values, and a shift is a run
 // of values far from what is usual at their hour of the week.
 //
-// The constants were chosen on the data sets of docs/analysis/accuracy.md.
+// The constants were chosen on the data sets of ../ACCURACY.md.
 package forecast
 
 import (

@@ -48,9 +48,9 @@ var owners = map[string][]string{
 
 // banned maps the imports that no package may use to the reason.
 var banned = map[string]string{
-	"github.com/asynkron/protoactor-go/remote":      "it is unauthenticated, and workers are not dialable; see docs/development/adr",
-	"github.com/asynkron/protoactor-go/cluster":     "membership is memberlist's, placement the scheduler's; see docs/development/adr",
-	"github.com/asynkron/protoactor-go/persistence": "its provider returns no error; see docs/development/adr",
+	"github.com/asynkron/protoactor-go/remote":      "it is unauthenticated, and workers are not dialable; see actors/DESIGN.md",
+	"github.com/asynkron/protoactor-go/cluster":     "membership is memberlist's, placement the scheduler's; see actors/DESIGN.md",
+	"github.com/asynkron/protoactor-go/persistence": "its provider returns no error; see actors/DESIGN.md",
 	"k8s.io": "the fabric runs without Kubernetes",
 }
 

@@ -1,5 +1,5 @@
 // Package scale estimates the load when a fleet's queues are sharded over several control planes
-// (docs/development/scaling-proposal.md). It simulates calls that queue for CPUs and for the journal, with costs measured
+// (see README.md). It simulates calls that queue for CPUs and for the journal, with costs measured
 // on a single control plane. It runs no production code.
 package scale
 
