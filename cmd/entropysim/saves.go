@@ -12,7 +12,7 @@ import (
 // savesCommand prints the share of useful work under learned and fixed checkpoint intervals.
 func savesCommand(args []string, stdout, stderr io.Writer) int {
 	flags := newFlags("entropysim saves",
-		"entropysim saves compares checkpoint intervals over a month of power cuts on unequal hosts.\nThe model is described in docs/jobs/checkpoints.md.\n", stderr)
+		"entropysim saves compares checkpoint intervals over a month of power cuts on unequal hosts.\nThe model is described in cmd/entropysim/saves.md.\n", stderr)
 	seed := flags.Uint64("seed", 1, "seed of the power cuts")
 	shape := flags.Float64("shape", 1, "Weibull shape of the time between cuts; below 1 they come in bursts, and above 1 more regularly")
 	if code, ok := parse(flags, args, stderr, func() error {

@@ -6,6 +6,9 @@
 // exclusive creation and close-to-open consistency (opening a file fetches its attributes). It never compares the
 // clocks of two hosts.
 //
+// An NFSv4 server can still delay a replacement: opening a file that it delegated to the dead host blocks until the
+// delegation expires. With a Linux 6.12 server, the replacement ran after 15 s on NFSv3 and 124 s on NFSv4.2.
+//
 // An attempt probes the lock by creating an empty directory next to the file. Until then the holder writes nothing,
 // because tools such as tar notice any change, so most jobs never have a lock file. The file is named .gitignore and
 // has its own directory, so that Git neither shows, commits nor stashes it.

@@ -29,7 +29,7 @@ type command struct {
 
 func newCommand(a *cli.App, use, short string, aliases map[string]string) *command {
 	c := &cobra.Command{Use: use, Short: short, Hidden: true, DisableFlagParsing: true,
-		Long: short + ", as in Slurm. See docs/reference/slurm-commands.md."}
+		Long: short + ", as in Slurm. See docs/reference/slurm.md."}
 	s := c.Flags()
 	s.Bool("help", false, "show this help") // defined here, because -h is usually --noheader
 	s.BoolP("version", "V", false, "print the version")
