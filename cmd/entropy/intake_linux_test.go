@@ -210,7 +210,7 @@ func (b *intakeBed) used() (cpu, written float64) {
 }
 
 // BenchmarkIntake measures what an event costs a control plane with the embedded NATS server, until it is analyzed.
-// The sender's CPU time is not counted. Run it with -benchtime 1x.
+// The sender's CPU time is not counted. Run it with -benchtime 1x. cluster/DESIGN.md has the results.
 func BenchmarkIntake(b *testing.B) {
 	log := purchases(rand.New(rand.NewPCG(1, 0)), 20_000)
 	var imported float64
