@@ -67,15 +67,21 @@ func TestMisuseIsTested(t *testing.T) {
 			t.Errorf("row %d is not there, or names no test", i+1)
 		}
 	}
-	namedTests(t, "docs/reference/guarantees.md")
-	page, err := os.ReadFile("docs/reference/guarantees.md")
-	if err != nil {
-		t.Fatal(err)
+	namedTests(t, "internal/testing/guarantees.md")
+	promises := make(map[string]string) // by heading, the text in the manual followed by the text in the index
+	for _, file := range []string{"docs/reference/guarantees.md", "internal/testing/guarantees.md"} {
+		page, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, promise := range strings.Split(string(page), "\n### ")[1:] {
+			name, rest, _ := strings.Cut(promise, "\n")
+			promises[name] += rest
+		}
 	}
-	for _, promise := range strings.Split(string(page), "\n### ")[1:] {
-		name, rest, _ := strings.Cut(promise, "\n")
+	for name, text := range promises {
 		for _, says := range []string{"Kept", "Proved", "Broken"} {
-			if strings.Count(rest, "\n- **"+says+" by:** ") != 1 {
+			if strings.Count(text, "\n- **"+says+" by:** ") != 1 {
 				t.Errorf("%s: it does not say once what it is %s by", name, strings.ToLower(says))
 			}
 		}
