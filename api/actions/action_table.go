@@ -23,7 +23,7 @@ type ActionTransition struct {
 }
 
 // ActionTransitions defines the state machine of an action. Any pair of state and event that it does not list is
-// rejected. docs/reference/states.md is generated from it.
+// rejected. api/jobs/TRANSITIONS.md and docs/reference/states.md are generated from it.
 var ActionTransitions = []ActionTransition{
 	{"", ActionRequestedType, ActionRequested, ""},
 	{"", ActionRequestedType, ActionAwaiting, "the request or its command's policy requires approval"},

@@ -16,30 +16,30 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// proves J-1: the reference page on states is generated from the transition tables.
+// proves J-1: the reference page on states, and the list of all transitions, are generated from the transition tables.
 func TestLifecycleDoc(t *testing.T) {
 	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
+	golden.Check(t, "../../docs/reference/states.md", statesPage())
+	golden.Check(t, "TRANSITIONS.md", transitionsPage())
+}
+
+const generatedNote = `<!-- Generated from the tables in the code. Do not edit: run "make generate". -->`
+
+// statesPage returns the manual's page, which has the diagrams and the attributes of job events.
+func statesPage() []byte {
 	var b strings.Builder
-	b.WriteString(`# States of jobs, workers and actions
+	b.WriteString("# States of jobs, workers and actions\n\n" + generatedNote + `
 
-<!-- Generated from the tables in the code. Do not edit: run "make generate". -->
-
-These tables list every state transition and the event that causes it. Entropy rejects any other transition.
+Each arrow is labeled with the events that cause it. The [transition tables](../../api/jobs/TRANSITIONS.md) also list the
+events that change no state.
 
 ## Job
 
 `)
 	writeJobDiagram(&b)
-	var jobRows transitionTable
-	for _, x := range jobs.JobTransitions {
-		jobRows.add(string(x.From), x.Event, string(x.To), x.Note)
-	}
-	jobRows.write(&b)
 	b.WriteString(`
-"Late" means after the attempt's lease had ended. ` + "`cancel_requested`" + ` is a flag, not a state: a running job keeps
-running until its worker confirms the end of its processes or its lease ends, and is canceled then, whatever
-its worker reports.
+A job that you cancel keeps running until its worker confirms the end of its processes, or its lease ends.
 
 ### Event attributes
 
@@ -55,21 +55,45 @@ Each event has these fields in ` + "`attrs`" + `. Fields in parentheses are opti
 	}
 	b.WriteString("\n## Worker\n\n")
 	writeWorkerDiagram(&b)
-	var workerRows transitionTable
-	for _, x := range jobs.WorkerTransitions {
-		workerRows.add(string(x.From), x.Event, string(x.To), x.Note)
-	}
-	workerRows.write(&b)
 	b.WriteString("\nDraining and quarantined are flags beside the state. Only `worker.resumed` clears them.\n")
 	b.WriteString("\n## Action\n\n")
 	writeActionDiagram(&b)
-	var actionRows transitionTable
+	return []byte(b.String())
+}
+
+// transitionsPage returns the page beside the code, which lists every transition.
+func transitionsPage() []byte {
+	var jobRows, workerRows, actionRows transitionTable
+	for _, x := range jobs.JobTransitions {
+		jobRows.add(string(x.From), x.Event, string(x.To), x.Note)
+	}
+	for _, x := range jobs.WorkerTransitions {
+		workerRows.add(string(x.From), x.Event, string(x.To), x.Note)
+	}
 	for _, x := range actions.ActionTransitions {
 		actionRows.add(string(x.From), x.Event, string(x.To), x.Note)
 	}
+	var b strings.Builder
+	b.WriteString("# Transitions of jobs, workers and actions\n\n" + generatedNote + `
+
+These tables list every state transition and the event that causes it. Entropy rejects any other transition. The manual has
+the [diagrams](../../docs/reference/states.md).
+
+## Job
+`)
+	jobRows.write(&b)
+	b.WriteString(`
+"Late" means after the attempt's lease had ended. ` + "`cancel_requested`" + ` is a flag, not a state: a running job keeps
+running until its worker confirms the end of its processes or its lease ends, and is canceled then, whatever
+its worker reports.
+
+## Worker
+`)
+	workerRows.write(&b)
+	b.WriteString("\n## Action\n")
 	actionRows.write(&b)
 	b.WriteString("\n`cancel_requested` is a flag here, too. Progress reports from executors are kept in memory and are not events.\n")
-	golden.Check(t, "../../docs/reference/states.md", []byte(b.String()))
+	return []byte(b.String())
 }
 
 func orDash(s string) string {

@@ -11,7 +11,7 @@ type Transition struct {
 }
 
 // JobTransitions defines the state machine of a job. Any pair of state and event that it does not list is rejected.
-// docs/reference/states.md is generated from it.
+// TRANSITIONS.md and docs/reference/states.md are generated from it.
 var JobTransitions = []Transition{
 	{"", JobSubmitted, Scheduled, "its start time is in the future, or a dependency has not finished"},
 	{"", JobSubmitted, Pending, ""},
