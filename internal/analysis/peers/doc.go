@@ -5,5 +5,5 @@
 //
 // Each tenant's jobs are evaluated separately. The package is pure: it is told every change of a job or worker, and its
 // [Output] says what to record and to do. Its alarms are ordinary deviations, which the rules turn into actions.
-// docs/operations/self-healing.md describes the tests.
+// docs/operations/self-healing.md describes the effects, and MEASUREMENTS.md how well the tests work.
 package peers
