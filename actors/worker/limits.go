@@ -16,6 +16,10 @@ const DefaultProcesses = 4096
 
 // Limits configures the resource limits of a node's jobs. The zero value enforces none.
 // docs/security/resource-limits.md describes how each platform enforces them.
+//
+// A CPU request is a weight and not a cap: most programs start a thread per CPU, and a cap would stall them while CPUs
+// sit idle. Address space is unlimited, because CUDA reserves more than the machine's memory. Landlock is not used: it
+// only allows whole directories, so hiding the worker's directory would also stop jobs from creating files beside it.
 type Limits struct {
 	On        bool  `json:"on"`        // enforce each job's memory and CPU requests, and the limits below
 	Auto      bool  `json:"-"`         // take On from the data directory: true, unless a release without limits ran jobs there
