@@ -17,7 +17,7 @@ import (
 )
 
 // Profile sets how quickly gossip detects failures. The times below are from killing a process until its peers report
-// the failure, as measured with 5 nodes; see docs/reference/benchmarks.md.
+// the failure, as measured with 5 nodes; see bench/MEASUREMENTS.md.
 type Profile string
 
 // The profiles.

@@ -30,7 +30,7 @@ import (
 var measured = flag.Int("events", 10_000, "events by which TestMeasure measures both ledgers")
 
 // proves E-6: both ledgers compute the same statistics from the same events, after ingestion and after a full recount.
-// With -events, this is the benchmark in docs/reference/benchmarks.md. The engine runs in a separate process.
+// With -events, this is the benchmark in bench/MEASUREMENTS.md. The engine runs in a separate process.
 func TestMeasure(t *testing.T) {
 	n := *measured
 	s := chdbtest.Start(t)
