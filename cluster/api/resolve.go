@@ -41,7 +41,7 @@ func (s *Server) resolveJobs(w *response, r *http.Request) error {
 		return err
 	}
 	ctx := withSpawner(r).Context()
-	resolver := jobref.Resolver{Source: callerView{s}, Self: jobs.SpawnerFrom(ctx).JobID, Now: s.conf.Now}
+	resolver := jobref.Resolver{Source: jobref.Remember(callerView{s}), Self: jobs.SpawnerFrom(ctx).JobID, Now: s.conf.Now}
 	reply := service.ResolveReply{Found: make([]jobs.Resolved, len(body.Refs))}
 	for i, text := range body.Refs {
 		found, err := resolver.Resolve(ctx, jobs.Ref{Text: text, Unique: body.Unique, Optional: true})
