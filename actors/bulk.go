@@ -216,11 +216,16 @@ func (s *System) selectsJob(ctx context.Context, r *entropy.BulkRequest, j *entr
 func (s *System) bulkItems(ctx context.Context, r *entropy.BulkRequest, ids []entropy.JobID) ([]apijobs.BulkItem, error) {
 	jobs, errs := make([]*entropy.Job, len(ids)), make([]error, len(ids))
 	apply := func(i int) { jobs[i], errs[i] = s.bulkItem(ctx, r, ids[i]) }
-	if r.Verb == entropy.VerbRetry {
+	switch {
+	case r.Verb == entropy.VerbRetry:
 		for _, round := range s.retryOrder(ctx, ids) {
 			jobdir.Parallel(len(round), func(i int) { apply(round[i]) })
 		}
-	} else {
+	case r.Verb == entropy.VerbRelease && len(r.IDs) > 0: // the jobs are queued in the order in which they were named
+		for i := range ids {
+			apply(i)
+		}
+	default:
 		jobdir.Parallel(len(ids), apply)
 	}
 	if err := s.awaitRecalls(ctx, jobs); err != nil {

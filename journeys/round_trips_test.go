@@ -84,6 +84,30 @@ func TestRoundTrips(t *testing.T) {
 	}
 }
 
+// Jobs that one command releases start in the order of its arguments.
+func TestReleaseKeepsTheOrder(t *testing.T) {
+	testenv.Integration(t)
+	t.Parallel()
+	bed := testbed.New(t)
+	bed.Up("--slots 1")
+	bed.Sh(`for i in $(seq 12); do entropy submit --hold --cwd $PWD -- sh -c "echo $i >>order"; done | tac >ids &&
+		entropy release - <ids && entropy wait - <ids && seq 12 | tac | cmp - order`)
+}
+
+// The Python client imports its parts on first use, which may come after the main thread has ended.
+func TestPythonSubmitsAtItsExit(t *testing.T) {
+	testenv.Program(t, "python3")
+	t.Parallel()
+	bed := testbed.New(t)
+	bed.Env = append(bed.Env, "PYTHONPATH="+stage+"/python")
+	bed.Up("")
+	out := bed.Sh(`printf x >in; python3 -B -c "import atexit, threading, entropy_fabric as ef; c = ef.Client()
+atexit.register(lambda: print(c.map(['echo', '{}'], ['late']).result(), c.submit(['cp', 'in', 'f'], inputs='in', artifacts='f').wait().read('f')))" 2>&1`)
+	if out != "['late\\n'] b'x'\n" {
+		t.Error(out)
+	}
+}
+
 // The output of an array that is larger than a page arrives whole and in order.
 func TestOutputOfManyPages(t *testing.T) {
 	testenv.Program(t, "python3")

@@ -98,8 +98,11 @@ class JobArray(Sequence[Job]):
         """Waits for all, and returns the result of each. Raises JobFailed for the first that
         did not succeed."""
         self.wait(timeout)
-        outputs = {output["job"]["id"]: output for output in logs.outputs(self._client.transport, self.id)} if self._jobs else {}
-        return [job._result_from(outputs.pop(job.id)) if job.id in outputs else job.result() for job in self._jobs]
+        outputs, results = logs.outputs(self._client.transport, self.id), []
+        for job in self._jobs:  # both are in the order of the indexes
+            output = next(outputs, None)
+            results.append(job._result_from(output) if output and output["job"]["id"] == job.id else job.result())
+        return results
 
     def download(self, directory: "str | os.PathLike[str]", names: Optional[Iterable[str]] = None) -> List[Path]:
         """Downloads each job's artifacts into a subdirectory named after its index. It then raises

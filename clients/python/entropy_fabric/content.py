@@ -14,7 +14,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent import futures  # ThreadPoolExecutor cannot be imported once the main thread has ended
 from typing import IO, Callable, NamedTuple
 
 from . import compress
@@ -183,18 +183,20 @@ def upload(transport: Transport, blobs: Iterable[Blob]) -> None:
     hashes = sorted(contents)
     for i in range(0, len(hashes), BATCH):
         missing = transport.call("POST", "/v1/blobs/missing", {"sha256": hashes[i:i + BATCH]})["sha256"] or ()
-        pool = ThreadPoolExecutor(UPLOADERS)
+        pool = None
         try:
             started = []
             for sha256 in missing:
                 try:
+                    pool = pool or futures.ThreadPoolExecutor(UPLOADERS)
                     started.append(pool.submit(_upload_one, transport, contents[sha256]))
                 except RuntimeError:  # there are too many threads, or the interpreter is exiting
                     _upload_one(transport, contents[sha256])
             for each in started:
                 each.result()
         finally:
-            pool.shutdown(wait=False, cancel_futures=True)
+            if pool:
+                pool.shutdown(wait=False, cancel_futures=True)
 
 
 def _upload_one(transport: Transport, blob: Blob) -> None:

@@ -14,7 +14,7 @@ import tarfile
 import threading
 from collections import deque
 from collections.abc import Iterator, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent import futures
 from pathlib import Path
 from typing import IO, Any, Callable, NamedTuple, cast
 
@@ -285,7 +285,7 @@ def download(transport: Transport, files: Sequence[Wanted], place: Callable[[int
     stop, numbers = threading.Event(), itertools.count()
     problems: list[NotFound | OSError] = []
     claims: dict[Path, Wanted] = {}  # the file that uses each part
-    running: deque[tuple[_Request, Future[None]]] = deque()
+    running: deque[tuple[_Request, futures.Future[None]]] = deque()
 
     def place_next() -> None:
         request, future = running[0]
@@ -304,7 +304,7 @@ def download(transport: Transport, files: Sequence[Wanted], place: Callable[[int
         future.result()
         running.popleft()
 
-    threads = ThreadPoolExecutor(CONCURRENCY, "entropy-download")
+    threads = futures.ThreadPoolExecutor(CONCURRENCY, "entropy-download")
     try:
         for run in _requests(files):
             request = _Request(transport, run, stop)

@@ -1,6 +1,7 @@
 package jobcmd
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -41,12 +42,11 @@ func (c *change) apply(ctx context.Context, a *cli.App, args []string) (err erro
 
 func (c *change) applyToBatch(ctx context.Context, a *cli.App, ids []entropy.JobID) error {
 	if c.bulk != nil && len(ids) > 1 {
-		r := entropy.BulkRequest{Verb: c.bulk.Verb, Priority: c.bulk.Priority, IDs: ids, WithJobs: true, Operation: c.operation()}
-		reply, err := cli.Patiently(ctx, a, func() (entropy.BulkReply, error) { return c.service.Bulk(ctx, r) })
+		reply, err := c.request(ctx, a, ids)
 		// One job that the caller cannot see makes the control plane refuse the whole request.
 		if code := entropy.ErrorCode(err); code != entropy.CodeNotFound && code != entropy.CodeForbidden {
-			for i := 0; i < len(reply.Items) && err == nil; i++ {
-				err = c.report(ctx, a, reply.Items[i].Job, reply.Items[i].Err())
+			for _, item := range reply.Items {
+				err = cmp.Or(err, c.report(ctx, a, item.Job, item.Err()))
 			}
 			return err
 		}
@@ -59,6 +59,20 @@ func (c *change) applyToBatch(ctx context.Context, a *cli.App, ids []entropy.Job
 		}
 	}
 	return nil
+}
+
+// request changes jobs in one request, which it repeats while any of them has a temporary error.
+func (c *change) request(ctx context.Context, a *cli.App, ids []entropy.JobID) (entropy.BulkReply, error) {
+	r := entropy.BulkRequest{Verb: c.bulk.Verb, Priority: c.bulk.Priority, IDs: ids, WithJobs: true, Operation: c.operation()}
+	return cli.Patiently(ctx, a, func() (entropy.BulkReply, error) {
+		reply, err := c.service.Bulk(ctx, r)
+		for _, item := range reply.Items {
+			if retry.Transient(item.Err()) {
+				err = item.Err()
+			}
+		}
+		return reply, err
+	})
 }
 
 func (c *change) operation() entropy.Operation {
