@@ -1,7 +1,8 @@
 import { useState } from "preact/hooks";
 import type { Action, ActionPage, ActionStatsList, CommandList, DeadLetter, DeadLetterPage, ExecutorList, RuleReport, SuggestionList } from "./api.gen";
-import { address, change, may, mine, operation, Problem } from "./api";
+import { address, change, may, mine, Problem } from "./api";
 import { Top } from "./frame";
+import { parse } from "./json";
 import { useData } from "./live";
 import { withNames } from "./names";
 import { ask, attempt, Bits, Dialog, Do, Empty, Failure, Guard, Loading, Mark, Section, State } from "./parts";
@@ -85,7 +86,7 @@ export function Arguments({ a }: { a: Action }) {
 }
 
 export function Decision({ a }: { a: Action }) {
-  const say = (verb: string, done: string) => () => attempt(() => change(`/v1/actions/${encodeURIComponent(a.id)}/${verb}`, operation()), done), route = "POST /v1/actions/{id}/{verb}";
+  const say = (verb: string, done: string) => () => attempt(() => change(`/v1/actions/${encodeURIComponent(a.id)}/${verb}`), done), route = "POST /v1/actions/{id}/{verb}";
   return mine(a) ? <><span class="soft">Another person must approve your request.</span><Do route={route} run={say("cancel", "canceled")}>Withdraw</Do></>
     : <><Do first route={route} run={say("approve", "approved")}>Approve</Do><Do route={route} run={say("reject", "rejected")}>Reject</Do></>;
 }
@@ -125,18 +126,18 @@ function Row({ a }: { a: Action }) {
   return <>
     <tr data-id={a.id} onClick={() => set(!open)}><td><State of={a.state} word={a.state === "retrying" ? `retrying, ${a.attempts?.length ?? 1} of ${a.spec.retry?.max ?? 1}` : undefined} /></td><td><button class="link" aria-expanded={open}><b>{a.spec.command}</b></button></td><td class="cut">{target(a.entity_id)}</td><td><Way a={a} /></td><td class="soft">{came(a)}</td><td class="soft" title={a.principal}>{caller(a.principal)}</td><td class="num soft">{hm(a.created_at)}</td></tr>
     {open && <tr class="open"><td colSpan={7}><Details a={a} /><dl class="facts-list"><dt>ID</dt><dd class="mono">{a.id}</dd>{(a.attempts ?? []).map((t) => <><dt>Attempt {t.attempt}</dt><dd>{list(t.executor || "not accepted by an executor", t.outcome, t.error, t.duration_ms && span(t.duration_ms))}</dd></>)}{a.approver && <><dt>Decided by</dt><dd title={a.approver}>{caller(a.approver)}</dd></>}</dl>
-      {!over(a.state) && <Do small route="POST /v1/actions/{id}/{verb}" run={() => attempt(() => change(`/v1/actions/${a.id}/cancel`, operation()), "canceled")}>Cancel</Do>}</td></tr>}
+      {!over(a.state) && <Do small route="POST /v1/actions/{id}/{verb}" run={() => attempt(() => change(`/v1/actions/${a.id}/cancel`), "canceled")}>Cancel</Do>}</td></tr>}
   </>;
 }
 
 function Letter({ d }: { d: DeadLetter }) {
-  const drop = async () => (await ask(`Drop ${d.command || "this message"}?`, "It cannot be replayed afterwards.", "Drop it")) && attempt(() => change(`/v1/dlq/${d.id}/drop`, operation()), "dropped");
-  return <li><Mark of="failed" /><div><h3>{d.command || "A message that could not be read"}<small>{list(target(d.entity_id ?? ""), ago(d.at))}</small></h3><p>{Plain(d.message || d.reason)}{d.size ? `, ${size(d.size)}` : ""}</p></div><div class="btns"><Do route="POST /v1/dlq/{id}/replay" run={() => attempt(() => change(`/v1/dlq/${d.id}/replay`, operation()), "replayed")}>Replay</Do><Do route="POST /v1/dlq/{id}/drop" run={drop}>Drop</Do></div></li>;
+  const drop = async () => (await ask(`Drop ${d.command || "this message"}?`, "It cannot be replayed afterwards.", "Drop it")) && attempt(() => change(`/v1/dlq/${d.id}/drop`), "dropped");
+  return <li><Mark of="failed" /><div><h3>{d.command || "A message that could not be read"}<small>{list(target(d.entity_id ?? ""), ago(d.at))}</small></h3><p>{Plain(d.message || d.reason)}{d.size ? `, ${size(d.size)}` : ""}</p></div><div class="btns"><Do route="POST /v1/dlq/{id}/replay" run={() => attempt(() => change(`/v1/dlq/${d.id}/replay`), "replayed")}>Replay</Do><Do route="POST /v1/dlq/{id}/drop" run={drop}>Drop</Do></div></li>;
 }
 
-function parse(args: string): unknown {
+function parseArguments(args: string): unknown {
   try {
-    return JSON.parse(args.trim() || "{}");
+    return parse(args.trim() || "{}");
   } catch {
     throw new Problem(400, "the arguments are not valid JSON", 'write an object such as {"name": "Ada"}');
   }
@@ -148,8 +149,8 @@ function Make({ close }: { close: () => void }) {
   const send = async (e: Event) => {
     e.preventDefault();
     const done = await attempt(async () => {
-      const attrs = { command, args: parse(args) };
-      return change("/v1/actions", { id: operation().operation_id, event_type: "action.requested", entity_id: on.trim() || "fabric:console", attrs, schema: 1, source: { system: "console" } });
+      const attrs = { command, args: parseArguments(args) };
+      return change("/v1/actions", { event_type: "action.requested", entity_id: on.trim() || "fabric:console", attrs, schema: 1, source: { system: "console" } });
     }, "requested");
     if (done) close();
   };

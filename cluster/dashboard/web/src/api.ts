@@ -1,5 +1,7 @@
 // How the pages ask the control plane. Every answer that is an error is a Problem.
 import type { Problem as ProblemBody, SessionInfo } from "./api.gen";
+import { parse } from "./json";
+import { keyed } from "./once";
 
 export class Problem extends Error {
   constructor(readonly status: number, message: string, readonly hint = "", readonly code = "") {
@@ -10,13 +12,13 @@ export class Problem extends Error {
 /** unreachable is the error when nobody answered. */
 export const unreachable = (e: unknown) => e instanceof Problem && e.status === 0;
 
-async function send(method: string, path: string, body?: unknown, signal?: AbortSignal, headers: HeadersInit = {}): Promise<Response> {
+async function send(method: string, path: string, body?: unknown, signal?: AbortSignal, headers: Record<string, string> = {}): Promise<Response> {
   const init: RequestInit = { method, headers, credentials: "same-origin" };
   if (signal) init.signal = signal;
   if (body instanceof Blob) init.body = body;
   else if (body !== undefined) {
     init.body = JSON.stringify(body);
-    init.headers = { "Content-Type": "application/json" };
+    init.headers = { ...headers, "Content-Type": "application/json" };
   }
   let answer: Response;
   try {
@@ -39,7 +41,7 @@ const whole = <T>(body: Promise<T>, signal?: AbortSignal) => body.catch((e) => {
   throw signal?.aborted ? e : new Problem(0, "the answer of the control plane was cut off", "it may be restarting");
 });
 
-export const get = async <T>(path: string, signal?: AbortSignal): Promise<T> => whole((await send("GET", path, undefined, signal)).json(), signal);
+export const get = async <T>(path: string, signal?: AbortSignal): Promise<T> => parse<T>(await whole((await send("GET", path, undefined, signal)).text(), signal));
 
 /** beginning returns the first bytes of a file that is not empty. */
 export async function beginning(path: string, bytes: number, signal: AbortSignal): Promise<Uint8Array> {
@@ -47,16 +49,16 @@ export async function beginning(path: string, bytes: number, signal: AbortSignal
   return new Uint8Array(await whole(answer.arrayBuffer(), signal)).subarray(0, bytes);
 }
 
-/** change asks for a change. Its operation's ID makes a repetition harmless. */
-export async function change<T = unknown>(path: string, body: object = {}, method = "POST"): Promise<T> {
-  const answer = await send(method, path, body);
-  const text = await answer.text();
-  return (text ? JSON.parse(text) : undefined) as T;
-}
+/** change requests a change. It is safe to send twice, if the body holds no ID or time that differs each time; see once.ts. */
+export const change = <T = unknown>(path: string, body: object = {}, method = "POST") => keyed(path, `${method} ${JSON.stringify(body)}`, async (key) => {
+  const own = /"operation_id":/.test(JSON.stringify(body)) || (path.endsWith("/messages") && "key" in body); // see operation
+  const text = await whole((await send(method, path, body, undefined, own ? {} : { "Idempotency-Key": key })).text());
+  return (text ? parse(text) : undefined) as T;
+});
 
 export const put = (path: string, body: Blob) => send("PUT", path, body);
 
-/** operation returns the body of a change that is to happen once. */
+/** operation returns a body with a new operation ID, which replaces the key of change. Delete both with its last caller. */
 export const operation = (reason = "") => ({ operation_id: crypto.getRandomValues(new Uint32Array(4)).join("-"), reason });
 
 /** address writes a path with parameters; those that are empty are left out. */

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import type { BackupStatus, CreatedToken, JobPage, MemberList, Policy, QueuePolicy, Status, TenantList, TokenInfo, TokenList } from "./api.gen";
-import { address, change, may, operation, who } from "./api";
+import { address, change, may, who } from "./api";
 import { Top } from "./frame";
 import { openStates } from "./jobfacts";
 import { useData } from "./live";
@@ -54,7 +54,7 @@ function Queues({ status }: { status: Status }) {
   const open = useData<JobPage>(address("/v1/jobs", { omit_env: true, state: openStates.join(), collapse: true, limit: 1000 }), 60_000).data;
   if (!p) return null;
   const queues = { default: undefined, ...Object.fromEntries(open?.jobs?.map((j) => [j.queue, undefined]) ?? []), ...p.queues } as Record<string, QueuePolicy | undefined>;
-  const set = (name: string, paused: boolean) => () => attempt(() => change("/v1/policy", { policy: { ...p, queues: { ...p.queues, [name]: { ...p.queues?.[name], paused } } }, operation: operation() }, "PUT"), paused ? "paused" : "resumed");
+  const set = (name: string, paused: boolean) => () => attempt(() => change("/v1/policy", { policy: { ...p, queues: { ...p.queues, [name]: { ...p.queues?.[name], paused } } } }, "PUT"), paused ? "paused" : "resumed");
   return (
     <Section title="Queues and tenants" aside={<span class="soft">{count(status.jobs?.pending ?? 0, "job is", "jobs are")} pending in the cluster</span>}><table><thead><tr><th>Queue</th><th>State</th><th>Running limit</th><th><span class="sr">Change</span></th></tr></thead>
       <tbody>{Object.entries(queues).map(([n, q]) => <tr><td><a href={`/ui/jobs?queue=${encodeURIComponent(n)}`}>{n}</a></td><td>{q?.paused ? <State of="held" word={`paused${q.reason ? `: ${q.reason}` : ""}`} /> : <State of="running" word="open" />}</td><td>{q?.max_running || "none"}</td><td><div class="btns end"><Do small route="PUT /v1/policy" run={set(n, !q?.paused)}>{q?.paused ? "Resume" : "Pause"}</Do></div></td></tr>)}</tbody></table>

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import type { Action, Concern, DeviationGroup, EntropyStatus, History, Job, JobPage, Status, WaitingList } from "./api.gen";
-import { change, job, may, operation, ownOnly } from "./api";
+import { change, job, may, ownOnly } from "./api";
 import { Arguments, Decision } from "./actions";
 import { changesOf } from "./changes";
 import { Top } from "./frame";
@@ -100,12 +100,12 @@ function Item({ c }: { c: Concern }) {
 function Remedy({ c }: { c: Concern }) {
   const j = c.job, submit = useSubmit(), single = c.count === 1 && !j?.spec.array, link = (href: string, text: string) => <a class="btn" href={href}>{text}</a>;
   if (j && c.kind === "failed") {
-    const retry = ended(j.state) && (j.array || single) && <Do route="POST /v1/jobs/{id}/retry" run={() => attempt(() => change(job(j.id, "/retry"), operation()), "retried")}>Retry</Do>;
+    const retry = ended(j.state) && (j.array || single) && <Do route="POST /v1/jobs/{id}/retry" run={() => attempt(() => change(job(j.id, "/retry")), "retried")}>Retry</Do>;
     return <>{retry}{j.array ? link(jobPage(j.id), "See the causes") : single ? link(jobPage(j.id), hasStarted(j) ? "Read the log" : "See the job") : link(jobsPage({ state: "failed", tenant: j.tenant, since: "24h", ...(j.name && { name: j.name }) }), "List them")}</>;
   }
   if (j && c.kind === "never" && single) return <>{may("POST /v1/jobs") && <button class="btn change" onClick={() => submit.open(j.spec, j.id)}>Change it</button>}<Do route="POST /v1/jobs/{id}/cancel" run={() => cancel(j)}>Cancel it</Do></>;
   if (j) return link(jobPage(j.id), single ? "See the job" : "See an example");
-  if (c.worker && c.device) return <Do route="POST /v1/workers/{name}/{mode}" run={() => attempt(() => change(`/v1/workers/${encodeURIComponent(c.worker ?? "")}/resume`, { ...operation(), device: c.device }), "resumed")}>Resume it</Do>;
+  if (c.worker && c.device) return <Do route="POST /v1/workers/{name}/{mode}" run={() => attempt(() => change(`/v1/workers/${encodeURIComponent(c.worker ?? "")}/resume`, { device: c.device }), "resumed")}>Resume it</Do>;
   if (c.worker) return link(workerPage(c.worker), "See the worker");
   if (c.entity) return link(anomalyPage(c.entity, c.step ?? ""), "See the anomaly");
   return c.kind === "alarm" ? link("/ui/cluster", "See the cluster") : link("/ui/actions", "See the actions");

@@ -3,6 +3,7 @@ import { Component, type ComponentChildren } from "preact";
 import { useCallback, useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { may, Problem } from "./api";
 import { refresh } from "./live";
+import { once } from "./once";
 import { odds, Plain, span } from "./words";
 
 type Node = ComponentChildren;
@@ -163,11 +164,11 @@ export function Message() {
   return <div class={`message${it ? " on" : ""}${it?.bad ? " bad" : ""}`} role="status" aria-live="polite">{it?.text}{it && <button class="btn small" onClick={() => set(undefined)}>Close</button>}</div>;
 }
 
-/** attempt carries out a change and says what came of it. */
+/** attempt carries out one or more changes as a unit, and reports the outcome. */
 export async function attempt<T>(what: () => Promise<T>, done?: string | ((v: T) => string)): Promise<T | undefined> {
   dialogs.at(-1)?.("");
   try {
-    const v = await what();
+    const v = await once(what);
     if (done) tell(typeof done === "string" ? done : done(v));
     refresh();
     return v;
@@ -214,6 +215,7 @@ export function Ask() {
   ) : null;
 }
 
+/** Dialog is modal. A click beside it closes it, unless it holds a form, whose input would be lost. */
 export function Dialog({ label, close, children, wide }: { label: string; close: () => void; children: Node; wide?: boolean }) {
   const ref = useRef<HTMLDialogElement>(null), [error, fail] = useState("");
   useLayoutEffect(() => {
@@ -226,7 +228,7 @@ export function Dialog({ label, close, children, wide }: { label: string; close:
     };
   }, []);
   return (
-    <dialog ref={ref} aria-label={label} class={wide ? "wide" : ""} onCancel={(e) => { e.preventDefault(); close(); }} onMouseDown={(e) => e.target === ref.current && close()}>
+    <dialog ref={ref} aria-label={label} class={wide ? "wide" : ""} onCancel={(e) => { e.preventDefault(); close(); }} onMouseDown={(e) => e.target === ref.current && e.detail < 2 && !ref.current?.querySelector("form") && close()}>
       <Guard>{children}</Guard>
       {error && <p class="banner need" role="alert">{Plain(error)}</p>}
     </dialog>

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import type { CreatedToken, Device, GPUHolder, GPULoad, History, Job, JobPage, WorkerHistory, WorkerInfo, WorkerList } from "./api.gen";
-import { change, may, operation, ownOnly, who } from "./api";
+import { change, may, ownOnly, who } from "./api";
 import { Top } from "./frame";
 import { lostOn, owner } from "./jobfacts";
 import { useData } from "./live";
@@ -34,7 +34,7 @@ export function runsOn(j: Job, worker: string) {
 }
 
 const modeRoute = "POST /v1/workers/{name}/{mode}";
-const setMode = (w: WorkerInfo, mode: string, done: string, more = {}) => attempt(() => change(`/v1/workers/${encodeURIComponent(w.id)}/${mode}`, { ...operation(), ...more }), done);
+const setMode = (w: WorkerInfo, mode: string, done: string, more = {}) => attempt(() => change(`/v1/workers/${encodeURIComponent(w.id)}/${mode}`, more), done);
 
 /** Controls are the buttons that take a worker out of service, and back. */
 export function Controls({ w, small }: { w: WorkerInfo; small?: boolean }) {
