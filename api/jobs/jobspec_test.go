@@ -86,6 +86,8 @@ func workCases() []specCase {
 		{"a bad handler", func(s *jobs.JobSpec) { s.Command, s.Handler = nil, "a b" }, "handler"},
 		{"a large payload", func(s *jobs.JobSpec) { s.Payload = make([]byte, jobs.MaxPayload+1) }, "payload has"},
 		{"a long name", func(s *jobs.JobSpec) { s.Name = strings.Repeat("n", 257) }, "name must"},
+		{"memory without a unit", func(s *jobs.JobSpec) { s.Resources = jobs.Resources{"mem": jobs.Bytes(8)} }, "mem is only 8 bytes; add a unit"},
+		{"GPU memory without a unit", func(s *jobs.JobSpec) { s.GPUMemory = jobs.Bytes(40) }, "gpu_mem is only 40 bytes"},
 		{"env without a name", func(s *jobs.JobSpec) { s.Env = map[string]string{"": "v"} }, `env ""`},
 		{"env with =", func(s *jobs.JobSpec) { s.Env = map[string]string{"a=b": "v"} }, `env "a=b"`},
 		{"env with NUL", func(s *jobs.JobSpec) { s.Env = map[string]string{"a": "\x00"} }, `env "a"`},

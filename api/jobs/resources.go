@@ -52,7 +52,7 @@ func ParseAmount(s string) (Amount, error) {
 	digits := strings.TrimRight(s, "kKMGTi")
 	scale, ok := amountUnits[s[len(digits):]]
 	whole, frac, _ := strings.Cut(digits, ".")
-	if !ok || len(frac) > 3 || strings.HasSuffix(digits, ".") || whole == "" || strings.ContainsAny(digits, "+-_eExX") {
+	if !ok || len(frac) > 3 || strings.HasSuffix(digits, ".") || digits == "" || strings.ContainsAny(digits, "+-_eExX") {
 		return 0, core.Errorf(core.CodeInvalid, "invalid amount %q", s).WithHint("use a number such as 2, 0.5 or 64G (units k, M, G, T, Ki, Mi, Gi, Ti)")
 	}
 	n, err := strconv.ParseInt(whole+(frac + "000")[:3], 10, 64)
@@ -244,6 +244,8 @@ func validateResources(bad plain.Report, what string, r Resources) {
 			bad("%s: cpu is %s; an Amount counts thousandths, so write CPUs(%d) for %d of them", what, n, n, n)
 		case name == ResourceMemory && n > 0 && n%Unit != 0:
 			bad("%s: mem is %s bytes; an Amount counts thousandths, so write Bytes(%d)", what, n, n)
+		case name == ResourceMemory:
+			validateMemory(bad, what+": mem", n)
 		}
 		if name == ResourceGPU && n > Unit && n%Unit != 0 {
 			bad("%s: gpu is %s; it must be a whole number, or a fraction of one GPU", what, n)
@@ -257,6 +259,14 @@ func validateGPU(bad plain.Report, what, model string, memory Amount) {
 	}
 	if memory < 0 || memory > MaxAmount {
 		bad("%sgpu_mem is %s; it must be a size in bytes, such as 40G", what, memory)
+	}
+	validateMemory(bad, what+"gpu_mem", memory)
+}
+
+// validateMemory refuses a request below 1 MiB, which almost certainly lacks its unit.
+func validateMemory(bad plain.Report, field string, n Amount) {
+	if n > 0 && n < 1<<20*Unit {
+		bad("%s is only %s bytes; add a unit, as in 512M or 64Gi", field, n)
 	}
 }
 

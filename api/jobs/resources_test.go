@@ -13,7 +13,7 @@ import (
 // proves J-9: amounts are parsed from common notations, and survive formatting and parsing.
 func TestAmounts(t *testing.T) {
 	for text, want := range map[string]jobs.Amount{
-		"0": 0, "2": 2000, "0.5": 500, "0.125": 125, "64G": 64e12, "1Gi": 1 << 30 * 1000, "1.5k": 1_500_000, "512Mi": 512 << 20 * 1000,
+		"0": 0, "2": 2000, "0.5": 500, ".5": 500, "0.125": 125, "64G": 64e12, "1Gi": 1 << 30 * 1000, "1.5k": 1_500_000, "512Mi": 512 << 20 * 1000,
 	} {
 		got, err := jobs.ParseAmount(text)
 		if err != nil || got != want {
@@ -24,7 +24,7 @@ func TestAmounts(t *testing.T) {
 			t.Errorf("%q reads back from %q as %d (%v)", text, got, back, err)
 		}
 	}
-	for _, text := range []string{"", "-1", "+1", "1e9", "0x10", ".5", "1.", "1.0005", "1_000", "1 G", "G", "1GG", "1Gk", "1i", "99999999999999999999", "9999999T", "NaN"} {
+	for _, text := range []string{"", "-1", "+1", "1e9", "0x10", ".", "1.", "1.0005", "1_000", "1 G", "G", "1GG", "1Gk", "1i", "99999999999999999999", "9999999T", "NaN"} {
 		if got, err := jobs.ParseAmount(text); core.ErrorCode(err) != core.CodeInvalid {
 			t.Errorf("%q is %d, %v", text, got, err)
 		}

@@ -212,9 +212,6 @@ func (d reader) job(defaults, n *yaml.Node) (Job, error) {
 	if err := d.readJob(n, &j, "job"); err != nil {
 		return j, err
 	}
-	if key, n := smallMemory(&j, n); key != "" {
-		return j, d.Errorf(n, "%s is only %s bytes; add a unit, as in 512M or 64Gi", key, n.Value)
-	}
 	if (len(j.Params) > 0 || j.ParamsFile != "") && (j.Array.Spec != nil || j.EachLine != "") {
 		return j, d.Errorf(n, "params and params_file cannot be combined with array or each_line")
 	}
@@ -241,19 +238,6 @@ func quoteAfter(job *yaml.Node) {
 			quote(job.Content[i+1])
 		}
 	}
-}
-
-// smallMemory returns the key and node of a memory request below 1 MiB, which almost certainly lacks its unit.
-func smallMemory(j *Job, n *yaml.Node) (key string, at *yaml.Node) {
-	const least = 1 << 20 * entropy.Unit
-	small := func(a entropy.Amount) bool { return a > 0 && a < least }
-	switch {
-	case small(j.Resources[jobs.ResourceMemory]):
-		return "job.resources.mem", yamlfile.Find(n, "resources", jobs.ResourceMemory)
-	case small(j.GPUMemory):
-		return "job.gpu_mem", yamlfile.Find(n, "gpu_mem")
-	}
-	return "", nil
 }
 
 // checkNames rejects duplicate job names, which would make dependencies ambiguous.

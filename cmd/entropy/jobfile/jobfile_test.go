@@ -119,7 +119,6 @@ func TestBadFiles(t *testing.T) {
 		"fraction":         {"command: [x]\npriority: 1.5\n", "not a whole number"},
 		"bad duration":     {"command: [x]\nrun_timeout: soon\n", "jobs.yaml:2: job.run_timeout"},
 		"bad amount":       {"command: [x]\nresources: {mem: lots}\n", "job.resources.mem"},
-		"forgotten unit":   {"command: [x]\nresources: {mem: 32}\n", "jobs.yaml:2: job.resources.mem is only 32 bytes"},
 		"bad time":         {"command: [x]\nnot_before: tomorrow\n", "job.not_before"},
 		"bad array":        {"command: [x]\narray: 9-1\n", "ends before it begins"},
 		"negative array":   {"command: [x]\narray: -1\n", "is not an index or a range"},

@@ -150,9 +150,6 @@ func Amounts(flag string, values []string) (entropy.Resources, error) {
 
 // Amount parses a resource amount. The flag is used only in the error message.
 func Amount(flag, text string) (entropy.Amount, error) {
-	if strings.HasPrefix(text, ".") {
-		text = "0" + text
-	}
 	n, err := jobs.ParseAmount(text)
 	if err != nil {
 		return 0, Usagef("%s%s is not an amount or is too large", flag, text).

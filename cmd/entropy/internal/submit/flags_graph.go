@@ -101,9 +101,6 @@ func (f *Flags) resources() (entropy.Resources, error) {
 		if err != nil {
 			return nil, err
 		}
-		if p.name == jobs.ResourceMemory && n > 0 && n < 1<<20*entropy.Unit {
-			return nil, cli.Usagef("--mem %s is only %s bytes", p.amount, n).WithHint("add a unit, as in --mem %sM or --mem 4Gi", p.amount)
-		}
 		if r == nil {
 			r = make(entropy.Resources, 1)
 		}
