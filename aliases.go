@@ -277,8 +277,8 @@ type BulkReply = jobs.BulkReply
 //		Parent   JobID // the jobs that this job submitted
 //		Ancestor JobID // the descendants of this actor
 //
-//		// Search selects jobs that match all of its words, ignoring case. A word matches if it equals the job number, or
-//		// occurs in the ID, name, command, handler, image, queue, tenant, a KEY=VALUE label, a dependency's ID or the
+//		// Search selects jobs that match all of its words, ignoring case. A word matches if it is the job number (17 or
+//		// #17), or occurs in the ID, name, command, handler, image, queue, tenant, a KEY=VALUE label, a dependency's ID or the
 //		// worker's name.
 //		Search string
 //		Limit  int    // jobs per page; 0 means 100, at most MaxBatch

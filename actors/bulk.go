@@ -2,6 +2,7 @@ package actors
 
 import (
 	"context"
+	"slices"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
@@ -150,7 +151,7 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 				unmade += now.Rest.Count
 			}
 		}
-		page, err := s.jobs.Latest(ctx, r.Selected(), s.cfg.Journal.Jobs)
+		page, err := s.latestRuns(ctx, r.Selected())
 		if err != nil {
 			return entropy.BulkReply{}, err
 		}
@@ -165,6 +166,11 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 	return entropy.BulkReply{Matched: int64(len(items) + unmade), Items: items, Next: next}, nil
 }
 
+// latestRuns reads a page of the jobs that a filter selects. Listings, exports and bulk requests all use it.
+func (s *System) latestRuns(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error) {
+	return s.jobs.Latest(ctx, f, s.cfg.Journal.Jobs)
+}
+
 // countSelected counts the stored jobs that a request by filter would act on.
 func (s *System) countSelected(ctx context.Context, r *entropy.BulkRequest) (int64, error) {
 	f := r.Selected()
@@ -172,11 +178,13 @@ func (s *System) countSelected(ctx context.Context, r *entropy.BulkRequest) (int
 	if err == nil {
 		n, err = s.jobs.CountLatest(ctx, f, n)
 	}
-	if err != nil || r.Verb != entropy.VerbRetry {
+	if err != nil || r.Verb != entropy.VerbRetry && len(r.Except) == 0 {
 		return n, err
 	}
-	f.Search, f.OmitEnv = f.Search+" "+apijobs.LabelKind+"=", true
-	for j, err := range pages.Jobs(ctx, s.cfg.Journal.Jobs, f) {
+	if f.OmitEnv = true; len(r.Except) == 0 { // only named actors can be left out
+		f.Search += " " + apijobs.LabelKind + "="
+	}
+	for j, err := range pages.Jobs(ctx, s.latestRuns, f) {
 		if err != nil {
 			return 0, err
 		}
@@ -202,6 +210,9 @@ func (s *System) spareNamed(ctx context.Context, r *entropy.BulkRequest, selecte
 // selectsJob reports whether a request acts on a job that its filter matches. If not, the error is the reason to report, if any.
 // A retry brings back only the actors that the filter names.
 func (s *System) selectsJob(ctx context.Context, r *entropy.BulkRequest, j *entropy.Job) (bool, error) {
+	if excepts(r, j) {
+		return false, nil
+	}
 	if r.Verb != entropy.VerbRetry || !removed(j) || r.Filter.Number != 0 {
 		return true, nil
 	}
@@ -210,6 +221,14 @@ func (s *System) selectsJob(ctx context.Context, r *entropy.BulkRequest, j *entr
 	}
 	return false, entropy.Errorf(entropy.CodeConflict, "actor %q was not brought back; select it by name, or by the label %s=%s",
 		j.Spec.Named, apijobs.LabelKind, j.Spec.Named.Kind)
+}
+
+// excepts reports whether a request leaves out a job, its array, or the array that it retries.
+func excepts(r *entropy.BulkRequest, j *entropy.Job) bool {
+	original := j.OriginalArray()
+	return slices.ContainsFunc(r.Except, func(id entropy.JobID) bool {
+		return id == j.ID || original != "" && id == original || j.Spec.Array != nil && id == j.Spec.Array.Of
+	})
 }
 
 // bulkItems applies a request's verb to each job separately.
@@ -254,7 +273,7 @@ func (s *System) selectedLazyArrays(r *entropy.BulkRequest) (arrays []*apijobs.A
 		}
 		member.Spec.Array = &entropy.ArrayMember{Of: x.array.ID}
 		member.Held = x.array.Rest != nil && x.array.Rest.Held
-		if f.Selects(&member) {
+		if f.Selects(&member) && !excepts(r, &member) {
 			arrays = append(arrays, x.array)
 		}
 	}

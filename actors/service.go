@@ -220,7 +220,7 @@ func (s *System) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage
 	if f.Number != 0 {
 		return s.numbered(ctx, &f)
 	}
-	page, err := s.Latest(ctx, f.Listed(), s.cfg.Journal.Jobs)
+	page, err := s.latestRuns(ctx, f.Listed())
 	for i, j := range page.Jobs {
 		page.Jobs[i] = s.withProgress(j)
 	}

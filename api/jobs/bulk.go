@@ -32,6 +32,8 @@ type BulkRequest struct {
 	// Cursor is Next from the previous reply. If States is empty, retry selects failed and canceled jobs, and the other
 	// verbs select unfinished jobs.
 	Filter JobFilter `json:"filter,omitzero"`
+	// Except lists up to MaxBatch jobs and arrays that Filter leaves out. An array includes its retries.
+	Except []core.JobID `json:"except,omitempty"`
 	// IDs lists up to MaxBatch jobs and arrays to act on, as an alternative to Filter.
 	IDs []core.JobID `json:"ids,omitempty"`
 	// Failed lists up to MaxBatch job numbers, and restricts a retry to the failed jobs among them. Filter may then be
@@ -87,8 +89,10 @@ func (r *BulkRequest) Validate() error {
 	case !filtered && len(r.IDs) == 0:
 		return core.Errorf(core.CodeInvalid, "the request selects every job").
 			WithHint("filter by queue, state, label, name, tenant or array; to select all jobs, list every state")
-	case len(r.IDs)+len(r.Failed) > core.MaxBatch || f.Limit > core.MaxBatch:
+	case len(r.IDs)+len(r.Failed)+len(r.Except) > core.MaxBatch || f.Limit > core.MaxBatch:
 		return core.Errorf(core.CodeTooLarge, "one call acts on at most %d jobs", core.MaxBatch)
+	case len(r.Except) > 0 && len(r.IDs)+len(r.Failed) > 0:
+		return core.Errorf(core.CodeInvalid, "except is valid only when selecting jobs by a filter")
 	case slices.Contains(r.Failed, 0):
 		return core.Errorf(core.CodeInvalid, "job numbers start at 1")
 	case f.Limit < 0:
@@ -192,7 +196,9 @@ func (j *Job) matches(words []string) bool {
 	}
 	all := strings.ToLower(strings.Join(text, "\x00"))
 	number := strconv.FormatUint(j.Number, 10)
-	return !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(all, w) && (j.Number == 0 || w != number) })
+	return !slices.ContainsFunc(words, func(w string) bool {
+		return !strings.Contains(all, w) && (j.Number == 0 || strings.TrimPrefix(w, "#") != number)
+	})
 }
 
 // JobFilter selects jobs. Zero fields select all.
@@ -217,8 +223,8 @@ type JobFilter struct {
 	Parent   core.JobID `json:"parent,omitempty"`   // the jobs that this job submitted
 	Ancestor core.JobID `json:"ancestor,omitempty"` // the descendants of this actor
 
-	// Search selects jobs that match all of its words, ignoring case. A word matches if it equals the job number, or
-	// occurs in the ID, name, command, handler, image, queue, tenant, a KEY=VALUE label, a dependency's ID or the
+	// Search selects jobs that match all of its words, ignoring case. A word matches if it is the job number (17 or
+	// #17), or occurs in the ID, name, command, handler, image, queue, tenant, a KEY=VALUE label, a dependency's ID or the
 	// worker's name.
 	Search string `json:"search,omitempty"`
 	Limit  int    `json:"limit,omitempty"`  // jobs per page; 0 means 100, at most MaxBatch

@@ -56,8 +56,17 @@ func (s *Server) pageWithRetries(ctx context.Context, f entropy.JobFilter, order
 		}
 		maps.Copy(out.Groups, page.Groups)
 		for _, j := range page.Jobs {
-			if _, group := page.Groups[j.ID]; !seen[j.ID] && (group || hasState(j, &f)) {
-				out.Jobs, seen[j.ID] = append(out.Jobs, j), true
+			if seen[j.ID] {
+				continue
+			}
+			_, listed := page.Groups[j.ID]
+			if seen[j.ID] = true; !listed {
+				if listed, err = s.stillMatches(ctx, j, f); err != nil {
+					return out, err
+				}
+			}
+			if listed {
+				out.Jobs = append(out.Jobs, j)
 			}
 		}
 		out.Next, f.Cursor = page.Next, page.Next
@@ -68,12 +77,20 @@ func (s *Server) pageWithRetries(ctx context.Context, f entropy.JobFilter, order
 	return out, nil
 }
 
-// hasState reports whether a row still has the state that f selects, now that retries count.
-func hasState(j *entropy.Job, f *entropy.JobFilter) bool {
-	if j.Array == nil {
-		return (&entropy.JobFilter{States: f.States, Held: f.Held}).Selects(j)
+// stillMatches reports whether f selects a row, now that retries count. For a retried array it asks the query that
+// exports and bulk requests use, so that the row is listed only if they would include one of its members.
+func (s *Server) stillMatches(ctx context.Context, j *entropy.Job, f entropy.JobFilter) (bool, error) {
+	switch {
+	case j.Array == nil:
+		return (&entropy.JobFilter{States: f.States, Held: f.Held}).Selects(j), nil
+	case j.Array.Retries == nil:
+		return true, nil
+	case len(f.States) > 0 && !slices.ContainsFunc(f.States, func(s entropy.State) bool { return j.Array.States[s] > 0 }):
+		return false, nil
 	}
-	return len(f.States) == 0 || j.Array.Retries == nil || slices.ContainsFunc(f.States, func(s entropy.State) bool { return j.Array.States[s] > 0 })
+	f.Array, f.Number, f.Parent, f.Ancestor, f.Cursor, f.Limit, f.OmitEnv = j.ID, 0, "", "", "", 1, true
+	members, err := s.conf.Service.Jobs(ctx, f)
+	return len(members.Jobs) > 0 || members.Next != "", err
 }
 
 // arraysForRetries replaces the rows of retries by the arrays that count them.

@@ -69,7 +69,7 @@ func titleOf(s *entropy.JobSpec) string {
 
 var likeEscaper = strings.NewReplacer(`\`, `\\`, "%", `\%`, "_", `\_`)
 
-// addWords restricts a query to the jobs that match all search terms. An array's number matches its members.
+// addWords restricts a query to the jobs that match all search terms. An array's number matches its members and their retries.
 func (q *query) addWords(search string) {
 	for word := range strings.FieldsSeq(strings.ToLower(search)) {
 		if strings.Contains(word, "\x00") { // it would end the pattern
@@ -80,10 +80,13 @@ func (q *query) addWords(search string) {
 			OR j.finished_ms IS NULL AND EXISTS (SELECT 1 FROM lease w WHERE w.ordinal = j.ordinal AND instr(lower(w.worker_id), ?))`
 		pattern := "%" + likeEscaper.Replace(word) + "%"
 		args := []driver.Value{pattern, pattern, word}
-		if number, err := strconv.ParseInt(word, 10, 64); err == nil && word[0] > '0' {
+		digits := strings.TrimPrefix(word, "#")
+		if number, err := strconv.ParseInt(digits, 10, 64); err == nil && digits[0] > '0' {
 			cond += ` OR j.ordinal = (SELECT entity FROM job_number WHERE number = ?) OR j.member AND j.ordinal IN (SELECT m.ordinal FROM job_number n
-				JOIN array_row y ON y.ordinal = n.entity JOIN job_link m ON m.kind = 'array' AND m.target = y.id WHERE n.number = ?)`
-			args = append(args, number, number)
+				JOIN array_row y ON y.ordinal = n.entity JOIN job_link m ON m.kind = 'array' AND m.target = y.id WHERE n.number = ?)
+				OR j.ordinal IN (SELECT r.ordinal FROM job_number n JOIN array_row y ON y.ordinal = n.entity
+				JOIN job_label r ON r.key = '` + jobs.LabelRetryOf + `' AND r.value = y.id AND r.ordinal > y.ordinal WHERE n.number = ?)`
+			args = append(args, number, number, number)
 		}
 		q.and("("+cond+")", args...)
 	}

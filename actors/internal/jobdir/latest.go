@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
@@ -165,6 +167,7 @@ type view struct {
 
 // arrayRuns says which runs stand for the members of an array.
 type arrayRuns struct {
+	number     uint64
 	original   entropy.JobID                   // the array that this one retries, or its own ID
 	latest     map[entropy.JobID]entropy.JobID // by the IDs of the members that were retried
 	superseded map[entropy.JobID]bool          // those members, and their other retries
@@ -172,7 +175,16 @@ type arrayRuns struct {
 }
 
 func newArrayRuns(id entropy.JobID) *arrayRuns {
-	return &arrayRuns{id, make(map[entropy.JobID]entropy.JobID), make(map[entropy.JobID]bool), make(map[entropy.State]int64)}
+	return &arrayRuns{0, id, make(map[entropy.JobID]entropy.JobID), make(map[entropy.JobID]bool), make(map[entropy.State]int64)}
+}
+
+// forMembers returns f without the search words that are the array's number, which matches all its members.
+func (a *arrayRuns) forMembers(f entropy.JobFilter) entropy.JobFilter {
+	isNumber := func(word string) bool {
+		return a.number != 0 && strings.TrimPrefix(word, "#") == strconv.FormatUint(a.number, 10)
+	}
+	f.Search = strings.Join(slices.DeleteFunc(strings.Fields(f.Search), isNumber), " ")
+	return f
 }
 
 func (dir *Directory) newView() *view {
@@ -192,7 +204,7 @@ func (v *view) array(ctx context.Context, id entropy.JobID) (*arrayRuns, error) 
 	}
 	whole := record.Job(new(jobs.ArrayTally))
 	members, retries, err := v.dir.replacedMembers(ctx, whole)
-	a.original, v.retried = whole.OriginalArray(), v.retried || len(members) > 0
+	a.number, a.original, v.retried = whole.Number, whole.OriginalArray(), v.retried || len(members) > 0
 	next := make(map[entropy.JobID][]entropy.JobID)
 	for _, j := range retries {
 		next[j.Spec.RetryOf] = append(next[j.Spec.RetryOf], j.ID)
@@ -318,8 +330,14 @@ func (v *view) originalArray(ctx context.Context, j *entropy.Job) (entropy.JobID
 func (v *view) inPlaceOfMember(a *arrayRuns, f entropy.JobFilter) rowFunc {
 	f.Array, f.Parent, f.Ancestor = "", "", ""
 	return func(ctx context.Context, j *entropy.Job) (*entropy.Job, error) {
+		f := a.forMembers(f)
 		if id := a.latest[j.ID]; id != "" {
 			run, err := v.dir.Journal.Job(ctx, id)
+			if err == nil && run.Spec.Array != nil && f.Search != "" {
+				var retry *arrayRuns
+				retry, err = v.array(ctx, run.Spec.Array.Of)
+				f = retry.forMembers(f)
+			}
 			if err != nil {
 				return nil, err
 			}
