@@ -130,7 +130,7 @@ type ScheduleInfo struct {
 
 	Next []time.Time `json:"next"` // in UTC; none while it is paused
 	// Recent lists the schedule's latest jobs, newest first. It has only the latest entry if the schedule submits arrays
-	// or actions, or is part of a listing.
+	// or actions.
 	Recent []ScheduledJob `json:"recent"`
 }
 

@@ -19,7 +19,8 @@ const arrayOf = "substr(j.id, 1, length(rtrim(j.id, '0123456789')) - 1)"
 const isMember = `(instr(j.id, '.') AND EXISTS (SELECT 1 FROM job_link m JOIN entity e ON e.name = 'array:' || m.target
 	WHERE m.kind = 'array' AND m.target = ` + arrayOf + ` AND m.ordinal = j.ordinal AND e.no < j.ordinal))`
 
-// Failures is a group of failed jobs: the members of one array, or a tenant's other jobs that share a name.
+// Failures is a group of failed jobs: the members of one array, or a tenant's other jobs that share a name. The
+// Name of a schedule's unnamed jobs is "schedule NAME".
 type Failures struct {
 	Tenant, Name string
 	Array        entropy.JobID
@@ -50,9 +51,12 @@ func (r *Reader) UnretriedFailures(ctx context.Context, tenant string, since tim
 	if err != nil {
 		return nil, err
 	}
+	const name = `iif(j.name = '' AND NOT j.member AND ifnull(instr(j.search, 'schedule='), 1),
+		ifnull((SELECT 'schedule ' || (` + fullSpec + ` ->> '$.labels.schedule') FROM job_spec s WHERE s.ordinal = j.ordinal), ''), j.name)`
 	const sql = `WITH retry AS MATERIALIZED (SELECT CAST(key AS TEXT) AS old, value AS ms FROM json_each(?3))
 		SELECT tenant, name, array, count(*), id, max(finished_ms) FROM (
-			SELECT j.tenant, j.name, j.id, j.created_ms, j.finished_ms, CASE WHEN ` + isMember + ` THEN ` + arrayOf + ` ELSE '' END AS array FROM job j INDEXED BY %s
+			SELECT j.tenant, ` + name + ` AS name, j.id, j.created_ms, j.finished_ms,
+				CASE WHEN ` + isMember + ` THEN ` + arrayOf + ` ELSE '' END AS array FROM job j INDEXED BY %s
 			WHERE j.state = 'failed' AND j.state NOT IN ('assigned', 'running') AND j.finished_ms >= ?1 AND ?2 IN ('', j.tenant))
 		LEFT JOIN retry own ON own.old = id LEFT JOIN retry whole ON whole.old = array
 		WHERE ifnull(own.ms < created_ms, 1) AND ifnull(whole.ms < created_ms, 1)

@@ -148,8 +148,8 @@ func (s *Service) UpdateSchedule(ctx context.Context, change entropy.ScheduleSpe
 	})
 }
 
-// addRecent adds a schedule's newest n jobs to its description.
-func (s *Service) addRecent(ctx context.Context, info *entropy.ScheduleInfo, n int) error {
+// addRecent adds a schedule's newest jobs to its description.
+func (s *Service) addRecent(ctx context.Context, info *entropy.ScheduleInfo) error {
 	if info.LastJob == "" {
 		return nil
 	}
@@ -164,17 +164,19 @@ func (s *Service) addRecent(ctx context.Context, info *entropy.ScheduleInfo, n i
 		}
 		return err
 	}
-	if n == 1 || info.Array != nil {
+	if info.Array != nil {
 		j, err := s.cfg.Jobs.Find(ctx, info.LastJob)
 		if entropy.ErrorCode(err) == entropy.CodeNotFound {
 			return nil
 		}
 		if err == nil {
+			err = s.cfg.Jobs.Follow(ctx, j)
 			info.AddRecent(j)
 		}
 		return err
 	}
-	page, err := s.cfg.Jobs.Journal.Jobs(ctx, entropy.JobFilter{Labels: map[string]string{schedules.LabelSchedule: info.Name}, Tenant: info.Tenant(), Limit: n})
+	page, err := s.cfg.Jobs.Journal.Jobs(ctx, entropy.JobFilter{Labels: map[string]string{schedules.LabelSchedule: info.Name}, Tenant: info.Tenant(),
+		Limit: schedules.RecentJobs, OmitEnv: true})
 	for _, j := range page.Jobs {
 		if !j.CreatedAt.Before(info.CreatedAt) { // older jobs belong to a deleted schedule of this name
 			info.AddRecent(j)
@@ -201,7 +203,7 @@ func (s *Service) Schedules(ctx context.Context) ([]entropy.ScheduleInfo, error)
 		if named[all[i].Name] > 1 && core.PrincipalFrom(ctx).Within() == "" {
 			all[i].QualifiedName = qualifiedName(&all[i].ScheduleSpec)
 		}
-		err = cmp.Or(err, s.addRecent(ctx, &all[i], 1))
+		err = cmp.Or(err, s.addRecent(ctx, &all[i]))
 	}
 	slices.SortStableFunc(all, func(a, b entropy.ScheduleInfo) int { return cmp.Compare(a.Name, b.Name) })
 	return all, err
@@ -220,7 +222,7 @@ func (s *Service) Schedule(ctx context.Context, name string, next int) (entropy.
 	}
 	info := now.Info(s.cfg.Clock.Now(), next)
 	info.QualifiedName = qualified
-	return info, s.addRecent(ctx, &info, schedules.RecentJobs)
+	return info, s.addRecent(ctx, &info)
 }
 
 // SetSchedule implements entropy.Service.

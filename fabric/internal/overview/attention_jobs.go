@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/api/schedules"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/joblabel"
@@ -22,6 +23,8 @@ func jobTitle(j *entropy.Job) string {
 	switch {
 	case j.Spec.Name != "":
 		return j.Spec.Name
+	case j.Spec.Labels[schedules.LabelSchedule] != "":
+		return "schedule " + j.Spec.Labels[schedules.LabelSchedule]
 	case j.Number != 0:
 		return fmt.Sprintf("job %d", j.Number)
 	}
@@ -242,7 +245,7 @@ func failureTitle(j *entropy.Job, n int64) string {
 		return fmt.Sprintf("%s: %d of %s failed", jobTitle(j), n, human.Count(int64(j.Array.Count), "member"))
 	case n == 1:
 		return jobTitle(j) + " failed"
-	case j.Spec.Name == "":
+	case j.Spec.Name == "" && j.Spec.Labels[schedules.LabelSchedule] == "":
 		return fmt.Sprintf("%d jobs without a name failed; the newest is shown", n)
 	}
 	return fmt.Sprintf("%s failed %d times", jobTitle(j), n)
