@@ -51,15 +51,11 @@ export async function beginning(path: string, bytes: number, signal: AbortSignal
 
 /** change requests a change. It is safe to send twice, if the body holds no ID or time that differs each time; see once.ts. */
 export const change = <T = unknown>(path: string, body: object = {}, method = "POST") => keyed(path, `${method} ${JSON.stringify(body)}`, async (key) => {
-  const own = /"operation_id":/.test(JSON.stringify(body)) || (path.endsWith("/messages") && "key" in body); // see operation
-  const text = await whole((await send(method, path, body, undefined, own ? {} : { "Idempotency-Key": key })).text());
+  const text = await whole((await send(method, path, body, undefined, { "Idempotency-Key": key })).text());
   return (text ? parse(text) : undefined) as T;
 });
 
 export const put = (path: string, body: Blob) => send("PUT", path, body);
-
-/** operation returns a body with a new operation ID, which replaces the key of change. Delete both with its last caller. */
-export const operation = (reason = "") => ({ operation_id: crypto.getRandomValues(new Uint32Array(4)).join("-"), reason });
 
 /** address writes a path with parameters; those that are empty are left out. */
 export function address(path: string, query: Record<string, string | number | boolean | string[] | undefined> = {}): string {

@@ -1,6 +1,6 @@
 // The page of an array: its members, its failures by cause, and its results.
-import type { ArrayFailures, ArraySummary, Job } from "./api.gen";
-import { job } from "./api";
+import type { ArrayFailures, ArraySummary, Job, JobPage } from "./api.gen";
+import { address, job } from "./api";
 import { Changes, noArtifacts } from "./changes";
 import { keepsFiles } from "./files";
 import { Gallery } from "./gallery";
@@ -11,10 +11,10 @@ import { Failure, Loading, Section, State } from "./parts";
 import { jobPage, jobsPage } from "./route";
 import { Specification } from "./specification";
 import { Sweep } from "./sweep";
-import { count, number, Plain } from "./words";
+import { ago, count, number, Plain } from "./words";
 
 export function ArrayOf({ j, m }: { j: Job; m: ArraySummary }) {
-  const failed = membersIn(m, ["failed"]), succeeded = membersIn(m, ["succeeded"]);
+  const failed = membersIn(m, ["failed"]);
   const mayHaveImages = keepsFiles(j) || !!(j.spec.here ?? j.spec.batch ?? j.spec.cwd); // members that run in place can write into ENTROPY_ARTIFACT_DIR
   return <>
     <Section title="Members" aside={<a href={jobsPage({ array: j.id, sort: "number" })}>As a list</a>}>
@@ -32,13 +32,25 @@ export function ArrayOf({ j, m }: { j: Job; m: ArraySummary }) {
         <Specification j={j} />
       </div>
       <div class="c4 side">
-        <Section title="Results">
-          {!j.spec.artifacts?.length ? <p class="soft">{noArtifacts(j)}</p> : !succeeded ? <p class="soft">No member has succeeded yet.</p>
-            : <><p class="soft">One directory for each of the {count(succeeded, "member")} that succeeded.</p>{succeeded < m.count && <p class="need">The results of {count(m.count - succeeded, "member")} are missing.</p>}<p class="more"><a class="btn" href={job(j.id, "/results.tar")} download={`${fileOf(j)}.tar`}>Download all results</a></p></>}
-          <Changes j={j} />
-        </Section>
+        <Section title="Results"><Results j={j} m={m} /></Section>
       </div>
     </div>
+  </>;
+}
+
+/** Results offers the files of the members. They are deleted together or oldest first, so the newest members tell whether any are left. */
+function Results({ j, m }: { j: Job; m: ArraySummary }) {
+  const succeeded = membersIn(m, ["succeeded"]), { data, error } = useData<JobPage>(address("/v1/jobs", { array: j.id, state: succeeded ? "succeeded" : "", omit_env: true }), 30_000, true);
+  if (!data) return error ? <Failure error={error} /> : <Loading />;
+  const members = data.jobs ?? [], deleted = members.filter((k) => k.files_deleted_at);
+  if (deleted.length && deleted.length === members.length) return <p class="soft">Its files were deleted {ago(deleted[0]!.files_deleted_at)}.</p>;
+  return <>
+    {!j.spec.artifacts?.length ? <p class="soft">{noArtifacts(j)}</p> : !succeeded ? <p class="soft">No member has succeeded yet.</p> : <>
+      <p class="soft">One directory for each of the {count(succeeded, "member")} that succeeded{deleted.length > 0 && ", except those whose files were deleted"}.</p>
+      {succeeded < m.count && <p class="need">The results of {count(m.count - succeeded, "member")} are missing.</p>}
+      <p class="more"><a class="btn" href={job(j.id, "/results.tar")} download={`${fileOf(j)}.tar`}>Download all results</a></p>
+    </>}
+    <Changes j={j} />
   </>;
 }
 

@@ -2,7 +2,7 @@
 import type { FileDelivery, Job } from "./api.gen";
 import { refOf } from "./names";
 import { Command } from "./parts";
-import { count, hm, Plain, size } from "./words";
+import { count, Plain, size } from "./words";
 
 const deliveries = (j: Job) => (j.files_deleted_at ? [] : j.attempts?.findLast((a) => a.deliveries?.length)?.deliveries ?? []);
 
@@ -22,8 +22,7 @@ const showInPlace = ({ spec }: Job) => (spec.here ? "To see them all here, submi
 export function Changes({ j }: { j: Job }) {
   const placed = j.spec.here ?? j.spec.batch;
   if (!j.spec.project && placed) return <p class="soft wraps">It writes its files directly to <span class="mono">{placed.dir.path}</span>. {showInPlace(j)}</p>;
-  if (!j.spec.project && !deliveries(j).length) return null;
-  if (j.files_deleted_at) return j.array ? <p class="soft">Its files were deleted {hm(j.files_deleted_at)}.</p> : null;
+  if (j.files_deleted_at || (!j.spec.project && !deliveries(j).length)) return null;
   const lines = deliveries(j).flatMap(describe);
   return <>
     {lines.map((text) => <p class="wraps">{Plain(text)}.</p>)}

@@ -1,7 +1,7 @@
 // Edit a job or an array that has not finished.
 import { useState } from "preact/hooks";
 import type { EditResult, Job } from "./api.gen";
-import { change, job, may, operation, Problem } from "./api";
+import { change, job, may, Problem } from "./api";
 import { attempt, Dialog } from "./parts";
 import { pairs, whole, words } from "./submit";
 import { count, line } from "./words";
@@ -20,14 +20,14 @@ function request(old: Fields, next: Fields) {
     const text = next[key].trim();
     if (text === old[key].trim()) continue;
     if (key === "max_running" || key === "max_failures") limits[key] = whole("the limit", text || "0");
-    else if (key === "cpu" || key === "mem" || key === "gpu") resources[key] = /^[\d.]*$/.test(text) ? Number(text) : text;
+    else if (key === "cpu" || key === "mem" || key === "gpu") resources[key] = text || 0;
     else if (key === "env") set.env = pairs(text);
     else {
       clear.push(key);
       if (text) set[key] = key === "command" ? words(text) : text;
     }
   }
-  return { change: { set, clear }, ...limits, operation: operation() };
+  return { change: { set, clear }, ...limits };
 }
 
 function EditDialog({ j, close }: { j: Job; close: () => void }) {

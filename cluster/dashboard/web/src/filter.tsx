@@ -2,7 +2,7 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { JobFilter } from "./api.gen";
 import { may } from "./api";
-import { openStates } from "./jobfacts";
+import { isNumber, openStates } from "./jobfacts";
 import { go, here } from "./route";
 import { useSubmit } from "./submit";
 import { duration } from "./words";
@@ -15,14 +15,16 @@ const periods = [["", "Any time"], ["1h", "Last hour"], ["24h", "Last 24 hours"]
 /** filterOf returns the parameters of a URL that select jobs. */
 export const filterOf = (query: URLSearchParams) => new URLSearchParams(fields.flatMap((f) => query.getAll(f).filter(Boolean).map((v) => [f, v])));
 
-/** resolved turns a period such as since=24h into the time that the API takes, and state=held into its flag. */
+/** resolved writes a filter as the API takes it: a period such as since=24h as a time, and the state held as its flag. A search
+ * for a job number means only that job. In quotes, digits are text like any other. */
 export function resolved(filter: URLSearchParams) {
-  const q = new URLSearchParams(filter), ago = duration(q.get("since")?.match(/^\d+[hm]$/)?.[0]);
-  if (q.get("state") === "held") {
-    q.delete("state", "held");
-    q.set("held", "true");
-  }
+  const q = new URLSearchParams(filter), ago = duration(q.get("since")?.match(/^\d+[hm]$/)?.[0]), search = q.get("search");
+  const states = q.getAll("state").join().split(",").filter(Boolean), others = states.filter((s) => s !== "held");
+  q.delete("state");
+  if (others.length) q.set("state", others.join());
+  if (others.length < states.length) q.set("held", "true");
   if (ago) q.set("since", new Date(Date.now() - ago).toISOString());
+  if (search) q.set("search", isNumber(search) ? search.replace(/^#?/, "#") : wordsOf(search).map(unquoted).join(" "));
   return q;
 }
 
@@ -73,9 +75,17 @@ export function Views({ query }: { query: URLSearchParams }) {
   );
 }
 
-const exact = /^(queue|team|tenant|name|array|parent|ancestor|state|owner):(.*)$/;
+const exact = /^(queue|team|tenant|name|array|parent|ancestor|state|owner):(.*)$/i;
 const alias: Record<string, string> = { team: "tenant", owner: "user" };
-const wordsOf = (text: string) => text.split(/\s+/).filter(Boolean);
+/** wordsOf splits at the spaces that are outside quotes. A quote opens only at the start of a word or of a field's value. */
+const wordsOf = (text: string) => text.match(/(\w+:)?("[^"]*"?|'[^']*'?|“[^”]*”?)|\S+/g) ?? [];
+const unquoted = (word: string) => word.replace(/^["'“](.*?)["'”]?$/, "$1");
+
+/** fieldOf returns the parameter and value that a word such as name:"my model" sets, if any. */
+function fieldOf(word: string) {
+  const [, typed = "", value = ""] = word.match(exact) ?? [], key = typed.toLowerCase();
+  return key ? [[alias[key] ?? key, key === "state" ? unquoted(value).toLowerCase() : unquoted(value)]] : [];
+}
 
 /** useTyped binds an input to a parameter of the URL, which follows it after a pause in typing. */
 function useTyped(key: string, value: string, clean: (text: string) => string) {
@@ -104,9 +114,8 @@ export function Filter({ query, csv }: { query: URLSearchParams; csv: string }) 
   const since = query.get("since") ?? "", [chosen, setCustom] = useState(false), custom = chosen || query.has("until") || !periods.some(([p]) => p === since);
   const enter = (e: KeyboardEvent) => {
     if (e.key !== "Enter") return;
-    const named = wordsOf(text).flatMap((w) => { const [, k, v] = w.match(exact) ?? []; return k ? [[alias[k] ?? k, v ?? ""]] : []; });
     type(free(text));
-    narrow({ ...Object.fromEntries(named), search: free(text) });
+    narrow({ ...Object.fromEntries(wordsOf(text).flatMap(fieldOf)), search: free(text) });
   };
   const period = (p: string) => {
     setCustom(p === "custom");

@@ -4,9 +4,9 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { JobPage, ScheduleList, Status, WorkerList } from "./api.gen";
 import { address, may, who } from "./api";
-import { cancel, ended, stateOf, title, useMember } from "./jobfacts";
+import { cancel, ended, isNumber, stateOf, title, useNumbered } from "./jobfacts";
 import { tryNow, useData, usePulse } from "./live";
-import { nameOf } from "./names";
+import { nameOf, refOf } from "./names";
 import { useNeeds } from "./needs";
 import { Ask, Dialog, Guard, Mark, Message } from "./parts";
 import { go, jobPage, useRoute, workerPage } from "./route";
@@ -170,7 +170,7 @@ function Palette({ close }: { close: () => void }) {
     return () => clearTimeout(timer);
   }, [text]);
   const found = useData<JobPage>(later ? address("/v1/jobs", { search: later, limit: 7, collapse: true }) : null, 30_000, true).data?.jobs ?? [];
-  const member = useMember(later), jobs = member ? [member, ...found] : found;
+  const numbered = useNumbered(text.trim()), jobs = [...(numbered ? [numbered] : []), ...(isNumber(text.trim()) ? [] : found)];
   const workers = useData<WorkerList>("/v1/workers").data?.workers ?? [];
   const schedules = useData<ScheduleList>("/v1/schedules").data?.schedules ?? [];
   const choices = useMemo(() => {
@@ -181,7 +181,7 @@ function Palette({ close }: { close: () => void }) {
     if (!words) return all;
     for (const w of workers) if (has(w.id)) all.push({ mark: w.state === "alive" ? "alive" : "away", text: w.id, about: `worker, ${w.state}`, run: () => go(workerPage(w.id)) });
     for (const s of schedules ?? []) if (has(s.name)) all.push({ mark: "scheduled", text: s.name, about: `schedule, ${s.cron}`, run: () => go(`/ui/schedules?name=${encodeURIComponent(s.name)}`) });
-    for (const j of jobs) all.push({ mark: stateOf(j), text: title(j), about: `job, ${stateOf(j)}${j.worker_id ? ` on ${j.worker_id}` : ""}`, run: () => go(jobPage(j.id)) });
+    for (const j of jobs) all[j === numbered ? "unshift" : "push"]({ mark: stateOf(j), text: title(j), about: `job ${refOf(j)}, ${stateOf(j)}${j.worker_id ? ` on ${j.worker_id}` : ""}`, run: () => go(jobPage(j.id)) });
     const one = jobs[0];
     if (one && !one.array && may("POST /v1/jobs")) all.push({ mark: "retrying", text: `Run ${nameOf(one)} again`, about: "with changes", run: () => submit.open(one.spec) });
     if (one && !ended(one.state) && may("POST /v1/jobs/{id}/cancel"))

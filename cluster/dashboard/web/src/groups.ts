@@ -24,10 +24,10 @@ export function asGroup(j: Job, page: JobPage): Listed | undefined {
   return { ...j, group, array, state, name: kindOf(group) ?? j.name, number: null, started_at: null, worker_id: null, expected: undefined, stopped: false };
 }
 
-/** membersOf narrows a filter to the jobs of a group. */
+/** membersOf narrows a filter to the jobs of a group or an array. */
 export function membersOf(j: Listed, filter = filterOf(here().query)) {
   const q = new URLSearchParams(filter);
-  q.append("label", j.group?.label ?? "");
-  q.set("tenant", j.tenant);
+  if (j.group) q.append("label", j.group.label);
+  for (const [key, value] of Object.entries(j.group ? { tenant: j.tenant } : { array: j.id, sort: "number" })) q.set(key, value);
   return q;
 }

@@ -1,6 +1,6 @@
 import type { Attempt, BulkReply, EntropySeries, Explanation, History, Job, JobPage } from "./api.gen";
 import { Actor } from "./actor";
-import { address, change, job, may, operation, Problem } from "./api";
+import { address, change, job, may, Problem } from "./api";
 import { ArrayOf } from "./array";
 import { Edit } from "./edit";
 import { Images, Results } from "./files";
@@ -51,8 +51,8 @@ export function OneJob({ id, note }: { id: string; note?: string }) {
         <Mark of={x?.never ? "never" : stateOf(j)} /> {sentence(j, x, u)}{over && j.state !== "succeeded" && j.spec.array && <Retried id={j.id} />}
       </Top>
       <div class="btns acts">
-        {over && !ofKind && !(many?.retries && j.state === "succeeded") && <Do first={j.state === "failed"} route="POST /v1/jobs/{id}/retry" run={() => attempt(async () => go(jobPage((await change<Job>(job(id, "/retry"), operation())).id)))}>{many && j.state !== "succeeded" ? `Retry ${count(membersIn(many, ["failed", "canceled"]), "member")}` : "Run again"}</Do>}
-        {j.spec.named && j.state === "canceled" && <Do route="POST /v1/jobs/{id}/retry" run={() => attempt(async () => go(jobPage((await change<Job>(job(id, "/retry"), operation())).id)))}>Bring back</Do>}
+        {over && !ofKind && !(many?.retries && j.state === "succeeded") && <Do first={j.state === "failed"} route="POST /v1/jobs/{id}/retry" run={() => attempt(async () => go(jobPage((await change<Job>(job(id, "/retry"))).id)))}>{many && j.state !== "succeeded" ? `Retry ${count(membersIn(many, ["failed", "canceled"]), "member")}` : "Run again"}</Do>}
+        {j.spec.named && j.state === "canceled" && <Do route="POST /v1/jobs/{id}/retry" run={() => attempt(async () => go(jobPage((await change<Job>(job(id, "/retry"))).id)))}>Bring back</Do>}
         {over && !!j.checkpoints?.length && <Do route="POST /v1/bulk" run={() => resume(j)}>Resume from checkpoint</Do>}
         {over && !j.checkpoints?.length && resumable(j) && <Do route="POST /v1/bulk" run={() => resume(j)}>Resume with state and messages</Do>}
         {over && !j.checkpoints?.length && !resumable(j) && leftFiles(j) && <Do route="POST /v1/bulk" run={() => resume(j)}>Resume with its files</Do>}
@@ -134,7 +134,7 @@ const resumable = (j: Job) => j.state !== "succeeded" && !j.spec.named && !runne
 
 /** resume runs a job again from its newest checkpoint or saved state, as entropy retry --resume does. */
 const resume = (j: Job) => attempt(async () => {
-  const item = (await change<BulkReply>("/v1/bulk", { verb: "retry", resume: true, ids: [j.id], operation: operation() })).items?.[0];
+  const item = (await change<BulkReply>("/v1/bulk", { verb: "retry", resume: true, ids: [j.id] })).items?.[0];
   if (!item?.new) throw new Problem(409, item?.error?.message ?? "the job was not retried", item?.error?.hint);
   go(jobPage(item.new));
 });

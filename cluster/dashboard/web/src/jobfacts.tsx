@@ -1,6 +1,6 @@
 // Facts about a job that several pages show.
 import type { ArraySummary, Attempt, Job, Resolved } from "./api.gen";
-import { address, change, job, operation } from "./api";
+import { address, change, job } from "./api";
 import { useData } from "./live";
 import { nameOf } from "./names";
 import { ask, attempt } from "./parts";
@@ -30,7 +30,7 @@ export const membersIn = (m: ArraySummary, states: string[]) => states.reduce((n
 export const stateOf = (j: Job) => (!ended(j.state) && (j.array ? j.array.held === membersIn(j.array, openStates) : j.held || (!!j.actor?.held_since && j.state !== "running")) ? "held" : j.state);
 
 /** changeJob applies a verb to a job, or to an array and its retries. */
-export const changeJob = (j: Job, verb: string, body = {}) => change(job(j.id, `/${verb}`), { ...operation(), ...body });
+export const changeJob = (j: Job, verb: string, body = {}) => change(job(j.id, `/${verb}`), body);
 
 /** paramsOf formats the values of an array member, as in "lr=0.1 seed=3". */
 export function paramsOf(j: Job): string {
@@ -38,10 +38,14 @@ export function paramsOf(j: Job): string {
   return (env.ENTROPY_PARAMS ?? "").split(" ").filter((name) => Object.hasOwn(env, name)).map((name) => `${name}=${line([env[name]!])}`).join(" ");
 }
 
-/** useMember finds the member of an array that a text such as 3.7 or sweep.7 names. */
-export function useMember(text: string): Job | undefined {
-  const j = useData<Resolved>(/^\w[\w.-]*[._]\d+$/.test(text.trim()) ? address("/v1/resolve", { ref: text.trim(), optional: true }) : null).data?.job;
-  return j?.spec.array && j.id !== text.trim() ? j : undefined; // a search finds an ID itself
+/** isNumber reports whether a text is a job's number, as in 17 or #17. Eight digits may be a shortened ID or a date. */
+export const isNumber = (text: string) => /^(#\d+|[1-9]\d{0,6})$/.test(text);
+
+/** useNumbered finds the job that a text such as 17 names, or the member of an array that 3.7 or sweep.7 names. */
+export function useNumbered(text: string): Job | undefined {
+  const numbered = isNumber(text), asked = numbered || /^#?\w[\w.-]*[._]\d+$/.test(text);
+  const j = useData<Resolved>(asked ? address("/v1/resolve", { ref: text, optional: true }) : null).data?.job;
+  return numbered || (j?.spec.array && j.id !== text) ? j : undefined; // a search finds an ID itself
 }
 
 /** took is the time from a job's first start to when it last ran, in ms; undefined if it has not started.

@@ -1,14 +1,14 @@
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { BulkReply, Explanation, Job, JobFilter, JobPage, Status } from "./api.gen";
-import { change, get, job, may, operation, ownOnly } from "./api";
+import { change, get, job, ownOnly } from "./api";
 import { changesOf } from "./changes";
 import { asBody, Filter, filterOf, narrow, resolved, Views } from "./filter";
 import { Top, useKeys } from "./frame";
 import { asGroup, kindOf, type Listed, membersOf, wordOf } from "./groups";
-import { between, cancel, ended, expected, lasted, membersIn, openStates, owner, ownerFilter, paramsOf, Progress, stateOf, tallyText, title, took, useMember } from "./jobfacts";
+import { between, cancel, ended, expected, lasted, membersIn, openStates, owner, ownerFilter, paramsOf, Progress, stateOf, tallyText, title, took, useNumbered } from "./jobfacts";
 import { useData, usePulse } from "./live";
-import { ask, attempt, Beside, Empty, Failure, Guard, Loading, Mark, State, tell, usePhone, type Usual } from "./parts";
-import { go, jobPage, jobsPage, useRoute, workerPage } from "./route";
+import { ask, attempt, Beside, Do, Empty, Failure, Guard, Loading, Mark, State, tell, usePhone, type Usual } from "./parts";
+import { go, jobPage, useRoute, workerPage } from "./route";
 import { useSubmit } from "./submit";
 import { noticesOf, progressOf } from "./usage";
 import { useUsual } from "./usual";
@@ -31,7 +31,7 @@ export function Jobs() {
       <Top title="Jobs">{s && `${ownOnly() ? "The list has the jobs of your tenant. In the whole cluster: " : ""}${n("running")} running, ${number((s.pending ?? 0) + (s.scheduled ?? 0) + (s.retrying ?? 0) + (s.lost ?? 0))} waiting, ${n("succeeded")} succeeded, ${n("failed")} failed.`}</Top>
       <Views query={query} />
       <Filter query={query} csv={`/v1/jobs.csv?${filter}`} />
-      <Guard key={[filter, sort, cursor].join()}><List filter={filter} sort={sort} cursor={cursor} /></Guard>
+      <Guard key={[filter, sort, cursor].join()}><List filter={filter} searched={query.get("search") ?? ""} sort={sort} cursor={cursor} /></Guard>
     </>
   );
 }
@@ -55,12 +55,13 @@ function useReasons(jobs: Job[]) {
   return why;
 }
 
-function List({ filter, sort, cursor }: { filter: string; sort: string; cursor: string }) {
+function List({ filter, searched, sort, cursor }: { filter: string; searched: string; sort: string; cursor: string }) {
   const [step, setStep] = useState(cursor ? sizes.length - 1 : 0), limit = sizes[step]!, phone = usePhone(), submit = useSubmit();
   const members = new URLSearchParams(filter).has("array"); // their variables hold their parameters
   const { data, error, stale } = useData<JobPage>(`/v1/jobs?omit_env=${!members}&${filter}&${new URLSearchParams({ collapse: "true", group: "true", sort, limit: String(limit), ...(cursor && { cursor }) })}`, 30_000, true);
   const jobs: Listed[] = data?.jobs?.map((j) => asGroup(j, data) ?? j) ?? [], grows = !!data?.next && !stale && jobs.length === limit && step < sizes.length - 1;
-  const [chosen, choose] = useState(new Set<string>()), [all, setAll] = useState(false), [at, move] = useState(-1), [top, setTop] = useState(0), box = useRef<HTMLDivElement>(null);
+  const [flipped, setFlipped] = useState(new Set<string>()), [all, setAll] = useState(false); // with all, the flipped rows are the unselected ones
+  const [at, move] = useState(-1), [top, setTop] = useState(0), box = useRef<HTMLDivElement>(null);
   useEffect(() => {
     const scrolled = () => {
       const r = box.current?.getBoundingClientRect();
@@ -71,10 +72,10 @@ function List({ filter, sort, cursor }: { filter: string; sort: string; cursor: 
     addEventListener("scroll", scrolled, { passive: true });
     return () => removeEventListener("scroll", scrolled);
   }, [grows, step, jobs.length]);
-  const searched = new URLSearchParams(filter).get("search") ?? "", member = useMember(searched);
+  const numbered = useNumbered(searched), unlisted = jobs.some((j) => j.id === numbered?.id) ? undefined : numbered;
   const seen = jobs.slice(top, top + explained), why = useReasons(seen), usual = useUsual(seen.flatMap((j) => (j.started_at && j.name ? [j.name] : [])));
-  const flip = (id: string) => { setAll(false); choose((c) => { const n = new Set(c); if (!n.delete(id)) n.add(id); return n; }); };
-  const none = () => { choose(new Set()); setAll(false); };
+  const flip = (id: string) => setFlipped((old) => { const next = new Set(old); if (!next.delete(id)) next.add(id); return next; });
+  const select = (everything: boolean) => { setFlipped(new Set()); setAll(everything); };
   const onCurrent = (f: (j: Listed) => unknown) => () => { const j = jobs[at]; if (j) f(j); };
   const moveTo = (i: number) => { move(Math.max(0, Math.min(i, jobs.length - 1))); document.querySelector(`[data-at="${i}"]`)?.scrollIntoView({ block: "nearest" }); };
   useKeys({
@@ -83,28 +84,28 @@ function List({ filter, sort, cursor }: { filter: string; sort: string; cursor: 
     r: { does: "run the job again, with changes", run: onCurrent((j) => j.array || attempt(async () => submit.open((await get<Job>(job(j.id))).spec))) }, c: { does: "cancel the job (asks first)", run: onCurrent((j) => j.group || ended(j.state) || cancel(j)) },
   });
   if (!data) return error ? <Failure error={error} title="The jobs cannot be listed" /> : <Loading />;
-  const picked = jobs.filter((j) => !j.group && chosen.has(j.id));
+  const picked = jobs.filter((j) => !j.group && flipped.has(j.id));
   const further = () => { const q = new URLSearchParams(location.search); q.set("cursor", data.next ?? ""); go(`/ui/jobs?${q}`); };
   const head = (key: string, text: string, c: string, first = key) => (
     <th class={c} aria-sort={sort === key ? "ascending" : sort === `-${key}` ? "descending" : undefined}><button class="sort" onClick={() => narrow({ sort: sort === key ? `-${key}` : sort === `-${key}` ? key : first })}>{text}</button></th>
   );
   return (
     <div ref={box} class="list" aria-busy={stale}>
-      {member && <p class="more">Job {searched} is <a class="in-text" href={jobPage(member.id)}>member {member.spec.array?.index} of {title(member)}</a>: <State of={stateOf(member)} /></p>}
-      {!jobs.length && !data.next && !member && (filter || cursor ? <Empty title="No jobs match">{new URLSearchParams(filter).get("user") === "admin" ? "An admin token has no user name. To list its jobs, click the owner of one of them." : "Remove a part of the filter to see more."}</Empty> : <Empty title="No jobs yet" command="entropy submit -- echo hello">A job is a command. This one says hello:</Empty>)}
+      {unlisted && <p class="more">Job {searched} is <a class="in-text" href={jobPage(unlisted.id)}>{unlisted.spec.array && `member ${unlisted.spec.array.index} of `}{title(unlisted)}</a>: <State of={stateOf(unlisted)} /></p>}
+      {!jobs.length && !data.next && !unlisted && (filter || cursor ? <Empty title="No jobs match">{new URLSearchParams(filter).get("user") === "admin" ? "An admin token has no user name. To list its jobs, click the owner of one of them." : "Remove a part of the filter to see more."}</Empty> : <Empty title="No jobs yet" command="entropy submit -- echo hello">A job is a command. This one says hello:</Empty>)}
       {jobs.length > 0 && (phone
         ? <ul class="rows cards">{jobs.map((j) => <li key={j.id} data-id={j.id}><Mark of={stateOf(j)} /><a class="cut" href={pageOf(j)}><b>{title(j)}</b></a><span class="soft">{ago(j.created_at)}</span><p class="outcome">{!j.array && <span class="state-word">{stateOf(j)} </span>}<Values j={j} /><Outcome j={j} x={why[j.id]} usual={usual(j.name)} /></p></li>)}</ul>
         : <table class="jobs">
           <thead><tr><th class="pick"><span class="sr">Select</span></th>{head("number", "Number", "no", "-number")}{head("state", "State", "st")}{head("name", "Name", "nm")}<th>Reason or result</th>{head("owner", "Owner", "ow")}<th class="wk wide">Worker</th>{head("duration", "Duration", "du num", "-duration")}<th class="su num">Submitted</th></tr></thead>
-          <tbody>{jobs.map((j, i) => <Row key={j.id} j={j} at={i} current={i === at} filter={filter} x={why[j.id]} usual={usual(j.name)} chosen={all || chosen.has(j.id)} flip={flip} />)}</tbody>
+          <tbody>{jobs.map((j, i) => <Row key={j.id} j={j} at={i} current={i === at} filter={filter} x={why[j.id]} usual={usual(j.name)} chosen={all !== flipped.has(j.id)} flip={flip} />)}</tbody>
         </table>)}
       {(data.next || cursor) && <p class="btns more">
         {cursor && <button class="btn small" onClick={() => narrow({})}>Back to the start</button>}
         {data.next && (grows || stale ? <button class="btn small" disabled={stale} onClick={() => setStep(step + 1)}>Show more</button> : <button class="btn small" onClick={further}>{jobs.length < limit ? "Search older jobs" : "Next page"}</button>)}
       </p>}
       {(picked.length > 0 || all) && (
-        <div class="all desk" role="status"><span>{all ? "All matching jobs are selected." : `${picked.length} selected.`}</span>{!all && !(members && jobs.some((j) => j.spec.array?.of !== new URLSearchParams(filter).get("array"))) && <button class="link" onClick={() => setAll(true)}>Select all that match</button>}
-          <div class="btns">{may("POST /v1/bulk") && Object.entries(verbs).map(([verb, v]) => <button class="btn change" onClick={async () => (await bulk(verb, v, all ? asBody(new URLSearchParams(filter)) : picked)) && none()}>{v.does}</button>)}<button class="btn" onClick={none}>Select none</button></div>
+        <div class="all desk" role="status"><span>{all ? `All matching jobs are selected${flipped.size ? `, except ${count(flipped.size, "row")}` : ""}.` : `${picked.length} selected.`}</span>{(!all || flipped.size > 0) && <button class="link" onClick={() => select(true)}>Select all that match</button>}
+          <div class="btns">{Object.entries(verbs).map(([verb, v]) => <Do route="POST /v1/bulk" run={async () => (await bulk(verb, v, all ? asBody(new URLSearchParams(filter)) : picked, [...flipped])) && select(false)}>{v.does}</Do>)}<button class="btn" onClick={() => select(false)}>Select none</button></div>
         </div>
       )}
     </div>
@@ -117,7 +118,7 @@ function Row({ j, at, current, no, filter, x, usual, chosen, flip }: RowProps) {
   const [open, setOpen] = useState(false), state = stateOf(j), time = j.group ? undefined : took(j), gpus = j.spec.resources?.gpu;
   return <>
     <tr data-at={at} data-id={j.id} class={current ? "at" : flip ? "" : "member"} onClick={(e) => { if (!(e.target as Element).closest("a,button,input")) go(pageOf(j)); }}>
-      <td>{flip && !j.group && <input type="checkbox" aria-label={`Select ${title(j)}`} checked={chosen} onChange={() => flip(j.id)} />}</td>
+      <td>{flip && (!j.group || chosen) && <input type="checkbox" aria-label={`Select ${title(j)}`} checked={chosen} disabled={!!j.group} onChange={() => flip(j.id)} />}</td>
       <td class="soft cut">{j.group ? (kindOf(j.group) ? "actors" : "pool") : j.number ?? no}</td>
       <td><State of={x?.never && state === "pending" ? "never" : state} word={wordOf(j)(state)} /></td>
       <td><span class="named">{j.array && <button class="fold" aria-expanded={open} aria-label={`Members of ${title(j)}`} onClick={() => setOpen(!open)} />}<a class="cut" href={pageOf(j)} title={line(j.command ?? [])}><b>{title(j)}</b></a>{j.array && <span class="soft">×{number(j.array.count)}</span>}{j.spec.array && <span class="soft">[{j.spec.array.index}]</span>}{j.parent && <button class="link soft" title="Only the children of its parent" onClick={() => narrow({ parent: j.parent! })}>child</button>}</span></td>
@@ -126,30 +127,18 @@ function Row({ j, at, current, no, filter, x, usual, chosen, flip }: RowProps) {
       <td class="cut wide">{j.worker_id && <a href={workerPage(j.worker_id)}>{j.worker_id}</a>}<span class="soft">{gpus ? `${j.worker_id ? ", " : ""}${count(Number(gpus), "GPU")}` : ""}</span></td>
       <td class="num">{time !== undefined && span(time)}{j.started_at && <Beside took={lasted(j)} usual={usual} alive={j.state === "running"} width={72} />}</td><td class="num soft">{hm(j.created_at)}</td>
     </tr>
-    {open && (j.group ? <GroupMembers of={j} filter={filter} /> : <Members array={j} filter={filter} />)}
+    {open && <Members of={j} filter={filter} />}
   </>;
 }
 
-/** Members are the first members of an array that are in the states of the filter. */
-function Members({ array, filter }: { array: Job; filter: string }) {
-  const q = new URLSearchParams(filter), state = q.getAll("state").join(), which = { array: array.id, sort: "number", ...(state && { state }), ...(q.has("held") && { held: "true" }) };
-  const { data, error } = useData<JobPage>(`/v1/jobs?${new URLSearchParams({ ...which, limit: "20" })}`);
+/** Members are the first jobs of an array or a group that the filter selects. */
+function Members({ of, filter }: { of: Listed; filter: string }) {
+  const { data, error } = useData<JobPage>(`/v1/jobs?omit_env=${!!of.group}&${membersOf(of, new URLSearchParams(filter))}&limit=20`);
   return <>
-    {data?.jobs?.map((m) => <Row key={m.id} j={m} no={array.number ? `${array.number}.${m.spec.array?.index}` : ""} filter={filter} />)}
-    {(!data || data.next) && <More href={data && jobsPage({ array: array.id, sort: "number", state: q.has("held") ? "held" : state })} error={error} />}
+    {data?.jobs?.map((m) => <Row key={m.id} j={m} no={of.number ? `${of.number}.${m.spec.array?.index}` : ""} filter={filter} />)}
+    {(!data || data.next) && <tr class="member"><td colSpan={3} /><td colSpan={2}>{data ? <a href={`/ui/jobs?${membersOf(of)}`}>List all members</a> : <span class="soft">{error?.message ?? "Loading"}</span>}</td></tr>}
   </>;
 }
-
-/** GroupMembers are the newest calls of a pool, or actors of a kind, that the filter selects. */
-function GroupMembers({ of, filter }: { of: Listed; filter: string }) {
-  const { data, error } = useData<JobPage>(`/v1/jobs?omit_env=true&${membersOf(of, new URLSearchParams(filter))}&limit=20`);
-  return <>
-    {data?.jobs?.map((m) => <Row key={m.id} j={m} filter={filter} />)}
-    {(!data || data.next) && <More href={data && pageOf(of)} error={error} />}
-  </>;
-}
-
-const More = ({ href, error }: { href?: string; error?: Error }) => <tr class="member"><td colSpan={3} /><td colSpan={2}>{href ? <a href={href}>List all members</a> : <span class="soft">{error?.message ?? "Loading"}</span>}</td></tr>;
 
 const Values = ({ j }: { j: Job }) => (paramsOf(j) ? <span class="mono" title={paramsOf(j)}>{paramsOf(j)} </span> : null);
 
@@ -175,20 +164,20 @@ const verbs: Record<string, Verb> = {
   release: { does: "Release", done: "released", states: openStates }, cancel: { does: "Cancel", done: "canceled", states: openStates },
 };
 
-/** bulk changes the given jobs, or all that a filter selects, after saying how many they are. */
-const bulk = (verb: string, v: Verb, which: Job[] | JobFilter) => attempt(async () => {
+/** bulk changes the given jobs, or all that a filter selects except some, after saying how many they are. */
+const bulk = (verb: string, v: Verb, which: Job[] | JobFilter, except: string[]) => attempt(async () => {
   const picked = Array.isArray(which) ? which : undefined, filter = Array.isArray(which) ? undefined : Object.keys(which).length ? which : { states: v.states };
-  const n = picked ? picked.reduce((sum, j) => sum + (j.array ? membersIn(j.array, v.states) || j.array.count : 1), 0) : (await change<BulkReply>("/v1/bulk", { verb, filter, dry_run: true })).matched;
+  const n = picked ? picked.reduce((sum, j) => sum + (j.array ? membersIn(j.array, v.states) || j.array.count : 1), 0) : (await change<BulkReply>("/v1/bulk", { verb, filter, except, dry_run: true })).matched;
   if (!n) return tell(`None of these jobs can be ${v.done}.`, true);
   const running = picked?.reduce((sum, j) => sum + (j.array ? membersIn(j.array, ["running"]) : +(j.state === "running")), 0), jobs = count(n, "job");
   const cost = running === 0 ? "None of them is running." : `${running ? `${count(running, "is", "are")} running. ` : ""}Running jobs lose their work since their last checkpoint.`;
   const named = picked?.some((j) => j.labels?.["entropy.kind"]) || filter?.labels?.["entropy.kind"] ? " Named actors lose their state." : "";
   if ((verb === "cancel" || n > 1) && !(await ask(`${v.does} ${jobs}?`, verb === "cancel" ? cost + named : `${jobs} will be ${v.done}.`, `${v.does} ${jobs}`, "Keep them"))) return;
-  const { operation_id } = operation(), errors: string[] = [];
+  const errors: string[] = [];
   let cursor: string | undefined, good = 0;
   const ids = picked?.map((j) => j.id);
   for (let more = ids?.length !== 0; more; more = !!cursor) {
-    const r: BulkReply = await change("/v1/bulk", { verb, ...(picked ? { ids } : { filter: { ...filter, cursor } }), operation: { operation_id } });
+    const r: BulkReply = await change("/v1/bulk", { verb, ...(picked ? { ids } : { filter: { ...filter, cursor }, except }) });
     for (const item of r.items ?? [])
       if (item.error) errors.push(item.error.message);
       else good++;

@@ -101,7 +101,7 @@ function Remedy({ c }: { c: Concern }) {
   const j = c.job, submit = useSubmit(), single = c.count === 1 && !j?.spec.array, link = (href: string, text: string) => <a class="btn" href={href}>{text}</a>;
   if (j && c.kind === "failed") {
     const retry = ended(j.state) && (j.array || single) && <Do route="POST /v1/jobs/{id}/retry" run={() => attempt(() => change(job(j.id, "/retry")), "retried")}>Retry</Do>;
-    return <>{retry}{j.array ? link(jobPage(j.id), "See the causes") : single ? link(jobPage(j.id), hasStarted(j) ? "Read the log" : "See the job") : link(jobsPage({ state: "failed", tenant: j.tenant, since: "24h", ...(j.name && { name: j.name }) }), "List them")}</>;
+    return <>{retry}{j.array ? link(jobPage(j.id), "See the causes") : single ? link(jobPage(j.id), hasStarted(j) ? "Read the log" : "See the job") : link(jobsPage({ state: "failed", tenant: j.tenant, since: "24h", ...(j.name ? { name: j.name } : j.labels?.schedule && { label: `schedule=${j.labels.schedule}` }) }), "List them")}</>;
   }
   if (j && c.kind === "never" && single) return <>{may("POST /v1/jobs") && <button class="btn change" onClick={() => submit.open(j.spec, j.id)}>Change it</button>}<Do route="POST /v1/jobs/{id}/cancel" run={() => cancel(j)}>Cancel it</Do></>;
   if (j) return link(jobPage(j.id), single ? "See the job" : "See an example");

@@ -1,5 +1,6 @@
 // Previews of a job's files. A file is untrusted: an image is only ever the source of an img, whose address downloads it
 // if it is opened, and everything else is text. Never make a blob: URL of a file, because that has the console's origin.
+import { parse } from "papaparse";
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { FileEntry } from "./api.gen";
@@ -70,7 +71,7 @@ function Text({ from, file }: { from: string; file: FileEntry }) {
   if (read.error) return <Failure error={read.error} title="This file cannot be shown" />;
   if (read.text === undefined) return <p class="soft">{file.image ? "This file is not a valid image." : "This file has no preview."}</p>;
   const cut = file.size > glance;
-  if (/\.[ct]sv$/i.test(file.path)) return <Table text={cut ? read.text.replace(/\n.*$/, "") : read.text} cut={cut} />;
+  if (/\.[ct]sv$/i.test(file.path)) return <Table text={read.text} cut={cut} />;
   return <>
     {file.image && <p class="soft">This file is not a valid image, so it is shown as text.</p>}
     {cut && <p class="soft">This is the beginning of the file: {size(glance)} of {size(file.size)}.</p>}
@@ -78,27 +79,11 @@ function Text({ from, file }: { from: string; file: FileEntry }) {
   </>;
 }
 
-/** cells reads a line of a table whose fields may be quoted. */
-function cells(line: string, by: string): string[] {
-  const out: string[] = [];
-  let cell = "";
-  for (let i = 0, quoted = false; i < line.length; i++) {
-    const c = line[i];
-    if (c === '"' && quoted && line[i + 1] === '"') cell += line[++i];
-    else if (c === '"') quoted = !quoted;
-    else if (c === by && !quoted) {
-      out.push(cell);
-      cell = "";
-    } else cell += c;
-  }
-  return [...out, cell];
-}
-
+/** Table shows the first rows of a CSV or TSV file. If the text is cut, its last row may be incomplete and is left out. */
 function Table({ text, cut }: { text: string; cut: boolean }) {
-  const [head = "", ...rows] = text.split(/\r?\n/).filter(Boolean), shown = rows.slice(0, tableRows);
-  const by = [",", ";", "\t"].sort((a, b) => head.split(b).length - head.split(a).length)[0]!;
+  const [head = [], ...rows] = parse(text, { delimitersToGuess: [",", ";", "\t"], skipEmptyLines: true }).data, shown = rows.slice(0, cut ? -1 : undefined).slice(0, tableRows);
   return <>
     {(cut || rows.length > tableRows) && <p class="soft">This is the beginning of the file: {count(shown.length, "row")}.</p>}
-    <div class="scroll preview" tabIndex={0}><table><thead><tr>{cells(head, by).map((c) => <th>{c}</th>)}</tr></thead><tbody>{shown.map((r) => <tr>{cells(r, by).map((c) => <td>{c}</td>)}</tr>)}</tbody></table></div>
+    <div class="scroll preview" tabIndex={0}><table><thead><tr>{head.map((c) => <th>{c}</th>)}</tr></thead><tbody>{shown.map((r) => <tr>{r.map((c) => <td style={{ whiteSpace: "pre" }}>{c}</td>)}</tr>)}</tbody></table></div>
   </>;
 }

@@ -52,8 +52,9 @@ function Choice({ label, value, of, set }: { label: string; value: string; of: s
   return <select aria-label={label} value={value} onChange={(e) => set(e.currentTarget.value)}>{of.map((name) => <option key={name} value={name}>{name}</option>)}</select>;
 }
 
-/** Scatter plots the number by which the table is sorted, until the user chooses another. It starts with the parameter that has the most values. */
-export function Scatter({ id, page, sort, cursor }: { id: string; page: ArrayTable; sort: string; cursor: string }) {
+/** Scatter plots the number by which the table is sorted, until the user chooses another. It starts with the parameter that has the most values.
+ * best means that the page's first row has the best value of that number. */
+export function Scatter({ id, page, sort, best }: { id: string; page: ArrayTable; sort: string; best: boolean }) {
   const [chosenX, setX] = useState(""), [chosenY, setY] = useState({ name: "", sort }), [asked, ask] = useState(false);
   const all = page.members > (page.rows?.length ?? 0) && (asked || (page.members <= plottedAtOnce && !!page.numbers?.length));
   const whole = useData<ArrayTable>(all ? address(job(id, "/table"), { limit: maxSorted }) : null, 60_000), table = whole.data ?? page;
@@ -70,12 +71,12 @@ export function Scatter({ id, page, sort, cursor }: { id: string; page: ArrayTab
         <span class="soft">{list(partial && `only the ${count(rows.length, "member")} ${whole.data ? "that exist" : "of this page"}`, points.length < rows.length && `${count(rows.length - points.length, "member has", "members have")} no value`, points.some((r) => r.state !== "succeeded") && "hollow points have not succeeded", whole.error?.message)}</span>
         {partial && !all && table.members <= maxSorted && <button class="btn small" onClick={() => ask(true)}>Plot all {number(table.members)}</button>}
       </figcaption>
-      <Points points={points} x={x} y={y} parameters={parameters} first={sorted === y && !cursor ? page.rows?.[0]?.member : undefined} />
+      <Points points={points} x={x} y={y} parameters={parameters} first={sorted === y && best ? page.rows?.[0]?.member : undefined} />
     </figure>
   );
 }
 
-/** Points draws the axes and the members. It labels the first member of a sorted table, if it succeeded. */
+/** Points draws the axes and the members. It labels the best member, first, if it succeeded. */
 function Points({ points, x, y, parameters, first }: { points: TableRow[]; x: string; y: string; parameters: string[]; first?: number }) {
   const [ref, W] = useWidth(), room = W - left - right;
   if (!points.length || room <= 0) return <div ref={ref} style={{ height }} />;

@@ -1,11 +1,11 @@
 import type { ScheduleInfo, ScheduleList } from "./api.gen";
-import { change, may, operation } from "./api";
+import { change, may } from "./api";
 import { Top } from "./frame";
 import { useData } from "./live";
 import { ask, attempt, Do, Empty, Failure, Loading, Mark, State } from "./parts";
-import { jobPage, useRoute } from "./route";
+import { jobPage, jobsPage, useRoute } from "./route";
 import { useSubmit } from "./submit";
-import { count, hm, line, list, ms, span } from "./words";
+import { count, hm, line, list, ms, readable, span } from "./words";
 
 /** nameOf includes the tenant if several tenants have a schedule of this name. */
 const nameOf = (s: ScheduleInfo) => s.qualified_name || s.name;
@@ -26,15 +26,19 @@ export function Schedules() {
 
 function Row({ s, at }: { s: ScheduleInfo; at: boolean }) {
   const last = s.recent?.[0], path = `/v1/schedules/${encodeURIComponent(nameOf(s))}/`;
-  const drop = async () => (await ask(`Delete ${nameOf(s)}?`, "Its existing jobs are kept.", "Delete it")) && attempt(() => change(path + "delete", operation()), "deleted");
+  const runs = (only = {}) => (s.action ? "/ui/actions" : jobsPage({ label: `schedule=${s.name}`, tenant: s.job?.tenant || "default", ...only }));
+  const recent = s.recent ?? [], failed = recent.filter((r) => r.state === "failed");
+  const drop = async () => (await ask(`Delete ${nameOf(s)}?`, "Its existing jobs are kept.", "Delete it")) && attempt(() => change(path + "delete"), "deleted");
   return (
     <tr class={at ? "at" : ""}>
-      <td><Mark of={s.paused ? "held" : "scheduled"} /> <b>{nameOf(s)}</b><br /><span class="soft mono cut">{line(s.job?.command ?? []) || (s.action ? "an action" : "")}</span></td>
+      <td><Mark of={s.paused ? "held" : "scheduled"} /> <a href={runs()} title="List its runs"><b>{nameOf(s)}</b></a><br /><span class="soft mono cut">{line(s.job?.command ?? []) || (s.action ? "an action" : "")}</span></td>
       <td><code class="mono">{s.cron}</code><br /><span class="soft">{s.zone || "UTC"}</span></td>
       <td>{s.paused ? <span class="heal">paused{s.reason && `: ${s.reason}`}</span> : s.next?.[0] ? <>{hm(s.next[0])}<br /><span class="soft">in {span(Math.max(0, ms(s.next[0]) - Date.now()))}</span></> : "never"}</td>
-      <td>{last ? <><a href={s.action ? "/ui/actions" : jobPage(last.id)}><State of={last.state} /></a><br /><span class="soft">{list(hm(last.created_at), last.finished_at && `in ${span(ms(last.finished_at) - ms(last.created_at))}`)}</span></> : <span class="soft">none yet</span>}</td>
-      <td class="num">{s.fired}{s.skipped > 0 && <><br /><span class="soft">{s.skipped} skipped</span></>}</td>
-      <td><div class="btns end"><Do small route="POST /v1/schedules/{name}/fire" run={() => attempt(() => change(path + "fire", operation()), "submitted")}>Run now</Do><Do small route="POST /v1/schedules/{name}/{mode}" run={() => attempt(() => change(path + (s.paused ? "resume" : "pause"), operation()), s.paused ? "resumed" : "paused")}>{s.paused ? "Resume" : "Pause"}</Do><Do small route="POST /v1/schedules/{name}/{mode}" run={drop}>Delete</Do></div></td>
+      <td>{last ? <><a href={s.action ? "/ui/actions" : jobPage(last.id)}><State of={last.state} /></a><br /><span class="soft">{list(hm(last.created_at), last.finished_at && `in ${span(ms(last.finished_at) - ms(last.created_at))}`)}</span></> : <span class="soft">none yet</span>}
+        {failed[0] && <p><a class="need in-text" href={runs({ state: "failed" })}>{recent.length > 1 ? `${failed.length} of the last ${recent.length} failed` : "Its last run failed"}</a><br /><span class="soft cut">{readable(failed[0].message || failed[0].reason)}</span></p>}
+      </td>
+      <td class="num"><a class="in-text" href={runs()} aria-label={`${count(s.fired, "run")} of ${nameOf(s)}`}>{s.fired}</a>{s.skipped > 0 && <><br /><span class="soft">{s.skipped} skipped</span></>}</td>
+      <td><div class="btns end"><Do small route="POST /v1/schedules/{name}/fire" run={() => attempt(() => change(path + "fire"), "submitted")}>Run now</Do><Do small route="POST /v1/schedules/{name}/{mode}" run={() => attempt(() => change(path + (s.paused ? "resume" : "pause")), s.paused ? "resumed" : "paused")}>{s.paused ? "Resume" : "Pause"}</Do><Do small route="POST /v1/schedules/{name}/{mode}" run={drop}>Delete</Do></div></td>
     </tr>
   );
 }

@@ -2,9 +2,10 @@
 import { createContext } from "preact";
 import { useContext, useState } from "preact/hooks";
 import type { ArraySpec, Explanation, JobSpec, ScheduleInfo, SubmitResult } from "./api.gen";
-import { address, change, get, job, may, operation, Problem, put, who } from "./api";
+import { address, change, get, job, may, Problem, put, who } from "./api";
+import { parse } from "./json";
 import { useData } from "./live";
-import { attempt, Dialog } from "./parts";
+import { attempt, Dialog, tell } from "./parts";
 import { go, jobPage } from "./route";
 import { count, line, Plain, size, zone } from "./words";
 
@@ -73,7 +74,7 @@ async function upload(f: File) {
   if (f.size > maxFile) throw new Problem(413, `${f.name} has ${size(f.size)}, more than a page can send`, "use entropy submit --input");
   const sha256 = hex(await crypto.subtle.digest("SHA-256", await f.arrayBuffer()));
   const { sha256: missing } = await change<{ sha256: string[] }>("/v1/blobs/missing", { sha256: [sha256] });
-  if (missing?.length) await put(`/v1/blobs/${sha256}`, f);
+  if (missing?.length) await put(`/v1/blobs/${sha256}`, f.slice(0, f.size, "application/octet-stream"));
   return { path: f.name, sha256, size: f.size };
 }
 
@@ -90,19 +91,20 @@ const workerLabel = "entropy.worker"; // the required label that names a worker
 const ownField = ["cpu", "mem", "gpu"]; // resources
 const written = (all: object | undefined, except: string[]) => Object.entries(all ?? {}).filter(([k]) => !except.includes(k)).map((l) => l.join("=")).join("\n");
 
-function json(label: string, text: string): unknown {
+/** json reads a field that must be JSON. */
+export function json(label: string, text: string): unknown {
   try {
-    return JSON.parse(text);
+    return parse(text);
   } catch {
-    throw new Problem(400, `${label} must be valid JSON, or empty`);
+    throw new Problem(400, `${label} must be valid JSON`);
   }
 }
 
-/** replace cancels a job in favor of a new one. If that can never run either, it is canceled instead. */
+/** replace cancels a job in favor of a new one. If that can never run either, it cancels the new one and returns the reason. */
 async function replace(old: string, by: string) {
-  const x = await get<Explanation>(job(by, "/explain"));
-  await change(job(x.never ? by : old, "/cancel"), operation());
-  if (x.never) throw new Problem(409, `the changed job could never run either: ${x.summary}`, "it was canceled, and the original job still waits");
+  const x = await get<Explanation>(job(by, "/explain")), futile = x.never || x.state === "canceled"; // canceled by a call whose answer was lost
+  await change(job(futile ? by : old, "/cancel"));
+  return futile && `the changed job could never run either${x.never ? `: ${x.summary}` : ""}; it was canceled, and the original job still waits`;
 }
 
 export function SubmitDialog({ from, instead, cron = "", close }: { from?: Partial<JobSpec>; instead?: string; cron?: string; close: () => void }) {
@@ -144,7 +146,7 @@ export function SubmitDialog({ from, instead, cron = "", close }: { from?: Parti
     else delete s.priority;
     const resources: Record<string, unknown> = pairs(f.resources);
     for (const key of ["cpu", "mem", "gpu"] as const)
-      if (f[key].trim()) resources[key] = /^[\d.]+$/.test(f[key].trim()) ? Number(f[key]) : f[key].trim();
+      if (f[key].trim()) resources[key] = f[key].trim();
     if (Object.keys(resources).length) s.resources = resources;
     else delete s.resources;
     const listOr = (key: string, v: object) => (Object.keys(v).length ? (s[key] = v) : delete s[key]);
@@ -170,19 +172,20 @@ export function SubmitDialog({ from, instead, cron = "", close }: { from?: Parti
     setBusy("Submitting");
     const many = () => (f.array.trim() ? { array: parseArray(f.array) } : {});
     if (f.cron.trim()) {
-      const made = await attempt(async () => change<ScheduleInfo>("/v1/schedules", { operation: operation(), schedule: { name: f.name.trim(), cron: f.cron.trim(), zone, ...many(), job: await spec() } }), "scheduled");
+      const made = await attempt(async () => change<ScheduleInfo>("/v1/schedules", { schedule: { name: f.name.trim(), cron: f.cron.trim(), zone, ...many(), job: await spec() } }), "scheduled");
       if (made) {
         close();
         go(address("/ui/schedules", { name: made.name }));
       }
     } else {
       const made = await attempt(async () => {
-        const r = await change<SubmitResult>("/v1/jobs", { id: crypto.randomUUID?.() ?? operation().operation_id, spec: await spec(), ...many() });
-        if (instead && r.id) await replace(instead, r.id);
-        return r;
-      }, "submitted");
-      if (made?.id) {
+        const { id = "" } = await change<SubmitResult>("/v1/jobs", { spec: await spec(), ...many() });
+        return { id, refusal: instead && (await replace(instead, id)) };
+      });
+      if (made?.refusal) tell(made.refusal, true);
+      else if (made) {
         close();
+        tell("submitted");
         go(jobPage(made.id));
       }
     }

@@ -11,13 +11,18 @@ import { go, here, jobPage, useRoute } from "./route";
 import { brief, cell, maxSorted, Scatter } from "./scatter";
 import { duration, number, span } from "./words";
 
-const lowIsGood = /^(\w*loss(es)?|err(or)?s?|r?msl?e|m(ed)?ae|s?mape|nll|ppl|perplexity|[cw]er|fid|[ab]ic|brier|regret|cost|residuals?|latency|(run)?time|duration|elapsed|sec(ond)?s|ms)$/;
+const lowIsGood = /\b(\w*loss(es)?|err(or)?s?|r?msl?e|m(ed)?ae|s?mape|nll|cross ?entropy|b?ce|kld?|divergence|ppl|perplexity|bp[bc]|[cw]er|fid|[ab]ic|brier|regret|cost|residuals?|latency|(run|wall)?time|duration|elapsed)\b/;
+const highIsGood = /\b(acc|accuracy|precision|recall|f1|auc|auroc|r2|map|m?iou|dice|bleu|rouge\w?|psnr|ssim|ndcg|mrr|mcc|reward|likelihood|throughput|speedup|[fqt]ps)\b/;
+const timeUnit = /\b(s|ms|sec(ond)?s?|minutes?|hours?)\b/;
 
-/** bestFirst is the order that puts a number's best value first: the highest, unless its name is that of a loss or a cost.
- * scikit-learn negates its losses, as in neg_log_loss. */
+/** bestFirst is the order that puts a number's best value first, or undefined if its name does not tell. */
 function bestFirst(name: string) {
-  const words = name.replace(/([a-z])([A-Z])/g, "$1 $2").toLowerCase().split(/[^a-z]+/);
-  return words.some((w) => lowIsGood.test(w)) && !words.includes("neg") && !words.includes("per") ? name : `-${name}`;
+  const words = name.replace(/([a-z])([A-Z])/g, "$1 $2").toLowerCase().replace(/\/(s|sec)$/, " per s").replace(/[^a-z\d]+/g, " "), [what = "", per = ""] = words.split(/\bper\b/);
+  const low = lowIsGood.test(what), high = highIsGood.test(what), negated = /\bneg(ative)?\b.*\b(loss|error|score|likelihood)\b/.test(what); // as in scikit-learn's neg_log_loss
+  if ((low && high) || /\b(std|stdev|var|variance)\b/.test(words)) return undefined;
+  if (low || high) return low === negated ? `-${name}` : name;
+  if (/\b(ms|sec(ond)?s?)\b/.test(what)) return name;
+  return /\bscore\b/.test(what) || timeUnit.test(per) ? `-${name}` : undefined;
 }
 
 /** formatOf returns a function that gives the numbers of a column the same decimals, unless their sizes differ too much. */
@@ -52,11 +57,11 @@ export function Sweep({ j, above }: { j: Job; above?: (rows: TableRow[], table: 
   const command = `entropy jobs --array ${refOf(j)} -o csv`;
   return (
     <div class="sweep" aria-busy={stale}>
-      <Guard><Scatter id={j.id} page={data} sort={sort} cursor={cursor} /></Guard>
+      <Guard><Scatter id={j.id} page={data} sort={sort} best={!cursor && !stale && bestFirst(sort.replace(/^-/, "")) === sort} /></Guard>
       <Guard>{above?.(rows, data)}</Guard>
       <div ref={box} class="rows-box" tabIndex={0} role="region" aria-label="Table of members">
         <table>
-          <thead><tr>{head("member", "Member", "")}{parameters.map((p) => head(p, p, ""))}{numbers.map((n) => head(n, n, "num", bestFirst(n)))}{head("state", "State", "st")}{head("duration", "Duration", "num", "-duration")}<th class="last">Last line</th></tr></thead>
+          <thead><tr>{head("member", "Member", "")}{parameters.map((p) => head(p, p, ""))}{numbers.map((n) => head(n, n, "num", bestFirst(n) ?? `-${n}`))}{head("state", "State", "st")}{head("duration", "Duration", "num", "-duration")}<th class="last">Last line</th></tr></thead>
           <tbody>{rows.map((r) => <Row key={r.member} r={r} parameters={parameters} formats={formats} />)}</tbody>
         </table>
       </div>

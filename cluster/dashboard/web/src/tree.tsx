@@ -2,11 +2,12 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { Job, JobPage } from "./api.gen";
-import { address, change, job, operation, Problem } from "./api";
+import { address, change, job } from "./api";
 import { stateOf, title } from "./jobfacts";
 import { useData } from "./live";
 import { attempt, Do, Mark, Section } from "./parts";
 import { jobPage, jobsPage } from "./route";
+import { json } from "./submit";
 import { count, number } from "./words";
 
 const shown = 20; // children of one job
@@ -70,7 +71,7 @@ function Unfolded({ j }: { j: Job }) {
 export function Contact({ j }: { j: Job }) {
   const send = async () => {
     const text = prompt("Message, as JSON");
-    if (text?.trim()) await attempt(async () => change(job(j.id, "/messages"), { body: parse(text), key: operation().operation_id }), "message stored");
+    if (text?.trim()) await attempt(async () => change(job(j.id, "/messages"), { body: json("the message", text) }), "message stored");
   };
   const signal = async () => {
     const name = prompt("Signal, such as USR1 or HUP")?.trim();
@@ -80,16 +81,4 @@ export function Contact({ j }: { j: Job }) {
     {j.spec.actor && <Do route="POST /v1/jobs/{id}/messages" run={send}>Send a message</Do>}
     {j.state === "running" && !j.handler && <Do route="POST /v1/jobs/{id}/signal" run={signal}>Signal</Do>}
   </>;
-}
-
-/** parse reads JSON, and refuses integers that JavaScript would round. */
-function parse(text: string): unknown {
-  try {
-    return JSON.parse(text, (_, v: unknown) => {
-      if (Number.isInteger(v) && !Number.isSafeInteger(v)) throw new Problem(400, "the message has a number that the console would round", "use entropy send");
-      return v;
-    });
-  } catch (e) {
-    throw e instanceof Problem ? e : new Problem(400, "the message is not JSON", "put text in double quotes");
-  }
 }
