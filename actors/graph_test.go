@@ -267,3 +267,36 @@ func TestBulkOperationOnce(t *testing.T) {
 		}
 	})
 }
+
+// A request spares the jobs and arrays in Except, with their retries and the members that are not created yet.
+func TestBulkExcept(t *testing.T) {
+	testenv.Integration(t)
+	inLab(t, func(l *lab) {
+		ctx := context.Background()
+		l.all(entropy.Submission{ID: "retried", Spec: once(), Array: &entropy.ArraySpec{Last: 1}},
+			entropy.Submission{ID: "large", Spec: once(), Array: &entropy.ArraySpec{Last: 99_999}},
+			entropy.Submission{ID: "spared", Spec: once()}, entropy.Submission{ID: "chosen", Spec: once()})
+		if _, err := l.sys.Cancel(ctx, "retried", entropy.Operation{}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := l.sys.Retry(ctx, "retried", entropy.Operation{}); err != nil {
+			t.Fatal(err)
+		}
+		r := entropy.BulkRequest{Verb: entropy.VerbCancel, Filter: entropy.JobFilter{Queue: "default"}, Except: []entropy.JobID{"retried", "large", "spared"}}
+		for _, r.DryRun = range []bool{true, false} {
+			var matched int64
+			for more := true; more; more = r.Filter.Cursor != "" {
+				reply, err := l.sys.Bulk(ctx, r)
+				if err != nil {
+					t.Fatal(err)
+				}
+				matched, r.Filter.Cursor = matched+reply.Matched, reply.Next
+			}
+			if matched != 1 {
+				t.Errorf("dry run %v: %d jobs matched", r.DryRun, matched)
+			}
+		}
+		l.want("chosen", entropy.Canceled)
+		l.want("large.99999", entropy.Pending)
+	})
+}
