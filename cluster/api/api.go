@@ -28,8 +28,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
-
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/api/analysis"
@@ -216,10 +214,6 @@ type Server struct {
 	origin  *http.CrossOriginProtection
 	files   browse.Browser
 
-	// signaled holds the latest confirmed signals that had an idempotency key. The journal records a signal before its
-	// delivery, so it cannot tell whether a repetition is needed.
-	signaled *lru.Cache[string, struct{}]
-
 	epoch      []string // value of the epoch header, or nil
 	reach      reachReports
 	superseded atomic.Bool
@@ -237,7 +231,6 @@ func New(conf Config) (*Server, error) {
 	s := &Server{conf: conf, files: browse.Browser{Service: conf.Service}, mux: http.NewServeMux(), hosts: allowedHosts(conf.Hosts),
 		flight: newInFlight(conf.MaxInFlight), pages: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
 		failed: guesses.New(60, time.Second, conf.Now), origin: http.NewCrossOriginProtection()}
-	s.signaled, _ = lru.New[string, struct{}](1000) // fails only for a size below 1
 	if conf.Journal != nil {
 		s.epoch = []string{strconv.FormatUint(conf.Journal.Position().Epoch, 10)}
 	}

@@ -2,7 +2,6 @@ package api
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"net/http"
 	"strconv"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
@@ -104,16 +102,7 @@ func (s *Server) signalJob(w *response, r *http.Request, id entropy.JobID) error
 	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
 		return err
 	}
-	key := r.Header.Get(headerIdempotencyKey)
-	request := hashedKey(fmt.Sprint(core.PrincipalFrom(r.Context()).String(), id, body, key))
-	if s.signaled.Contains(request) {
-		return noContent(w, nil)
-	}
-	err := s.conf.Service.Signal(r.Context(), id, body)
-	if err == nil && key != "" {
-		s.signaled.Add(request, struct{}{})
-	}
-	return noContent(w, err)
+	return noContent(w, s.conf.Service.Signal(r.Context(), id, body))
 }
 
 func (s *Server) loadState(w *response, r *http.Request, id entropy.JobID) error {
