@@ -213,6 +213,7 @@ type Server struct {
 	failed  *guesses.Limit
 	origin  *http.CrossOriginProtection
 	files   browse.Browser
+	replays replays
 
 	epoch      []string // value of the epoch header, or nil
 	reach      reachReports

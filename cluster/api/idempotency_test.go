@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
 
@@ -92,4 +93,24 @@ func TestIdempotencyKeyHeader(t *testing.T) {
 	for _, bad := range []string{"", `""`, `"open`, `"a";b`, `"\n"`, `"\x41"`, "é", strings.Repeat("k", 257)} {
 		w.want(w.keyed("/v1/jobs", bad, job), 400, "must be one key")
 	}
+}
+
+// A route without a key in the journal answers a repetition with the first response, and only to the same caller.
+func TestARepeatedRequestGetsTheFirstResponse(t *testing.T) {
+	tokens := new(fakeTokens)
+	memory := entropytest.NewMemory()
+	w := newWorld(t, memory, memory, func(c *api.Config) { c.Tokens = tokens })
+	create := func(token, key, note string, created int) {
+		t.Helper()
+		q := w.keyed("/v1/tokens", key, `{"role":"join","note":"`+note+`"}`)
+		q.token = token
+		if w.want(q, 201, "ent1.c.-.s"); len(tokens.asked) != created {
+			t.Errorf("key %s, note %s: %d tokens were created, want %d", key, note, len(tokens.asked), created)
+		}
+	}
+	create(w.admin, "a", "one", 1)
+	create(w.admin, "a", "one", 1)
+	create(w.admin, "b", "one", 2)
+	create(w.admin, "a", "two", 3)
+	create(w.person("ada", "admin", ""), "a", "one", 4)
 }
