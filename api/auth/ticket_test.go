@@ -117,3 +117,18 @@ func TestTokenSpec(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// proves S-1: a session that was signed out stays ended, also after the token has forgotten it.
+func TestSignedOutSessionsStayEnded(t *testing.T) {
+	token, first := &auth.Token{ID: "t", Version: 1}, time.Unix(1_800_000_000, 1).UTC()
+	for i := range 150 {
+		session := first.Add(time.Duration(i) * time.Second)
+		change, err := token.Change(auth.TokenSignedOut, auth.TokenUse{Session: session}, first)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if token = change.State.(*auth.Token); !token.SessionEnded(first) || !token.SessionEnded(session) || token.SessionEnded(session.Add(1)) {
+			t.Fatalf("after %d sign-outs: %v", i+1, token.SignedOut)
+		}
+	}
+}

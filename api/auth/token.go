@@ -21,6 +21,7 @@ const (
 	TokenRevoked      = "token.revoked"
 	TokenRotated      = "token.rotated"      // the secret was replaced; the old one stays valid for a while
 	TokenChanged      = "token.changed"      // the person's level or tenant changed
+	TokenSignedOut    = "token.signed_out"   // one of its browser sessions was ended
 	EnrollmentMade    = "enrollment.made"    // a worker joined
 	EnrollmentRevoked = "enrollment.revoked" // the worker's key was revoked
 	EnrollmentFreed   = "enrollment.freed"   // the key was revoked, and a new key may join under the same name
@@ -30,14 +31,15 @@ const (
 // TokenSchema is the current schema version of token and enrollment events.
 const TokenSchema = 1
 
-// TokenUse is the payload of token.used, token.refused and token.revoked events, and of the events that revoke, free
-// or bind an enrollment.
+// TokenUse is the payload of token.used, token.refused, token.revoked and token.signed_out events, and of the events
+// that revoke, free or bind an enrollment.
 type TokenUse struct {
 	Worker    core.WorkerID `json:"worker,omitempty"`
 	KeyHash   string        `json:"key_hash,omitempty"` // hash of the presented key
 	Reason    string        `json:"reason,omitempty"`
 	Principal string        `json:"principal,omitempty"` // who revoked it
 	Signer    string        `json:"signer,omitempty"`    // the public key to which the worker's key is bound
+	Session   time.Time     `json:"session,omitzero"`    // for token.signed_out: see Token.SignedOut
 }
 
 // NewToken returns the change that records a new token.
@@ -64,8 +66,8 @@ func (t *Token) MayAsk(command string, guarded bool) bool {
 	return !guarded
 }
 
-// Change returns the change that records a TokenUsed, TokenRefused, TokenRevoked or TokenCertified event. It does
-// not modify t.
+// Change returns the change that records a TokenUsed, TokenRefused, TokenRevoked, TokenSignedOut or TokenCertified
+// event. It does not modify t.
 func (t *Token) Change(event string, use TokenUse, now time.Time) (core.Change, error) {
 	return record(t, event, &use, now)
 }
@@ -98,6 +100,14 @@ func (t *Token) Become(c TokenChange, principal string, now time.Time) (core.Cha
 // Live reports whether hash matches the token's current secret, or its previous secret during the overlap.
 func (t *Token) Live(hash string, now time.Time) bool {
 	return t.Hash == hash || t.Former != nil && t.Former.Hash == hash && now.Before(t.Former.Until)
+}
+
+// maxSignedOut limits Token.SignedOut. Once it is full, the sessions that are older than all in it have ended too.
+const maxSignedOut = 100
+
+// SessionEnded reports whether the browser session with the given expiry time was signed out.
+func (t *Token) SessionEnded(session time.Time) bool {
+	return slices.ContainsFunc(t.SignedOut, session.Equal) || len(t.SignedOut) == maxSignedOut && session.Before(t.SignedOut[0])
 }
 
 // Entity implements [core.Document].
@@ -136,6 +146,13 @@ func (t *Token) Apply(e core.Event) error {
 			return fmt.Errorf("decode %s: %w", e.Type, err)
 		}
 		next.Level, next.Tenant = cmp.Or(a.Level, t.Level), cmp.Or(a.Tenant, t.Tenant)
+	case TokenSignedOut:
+		var a TokenUse
+		if err := json.Unmarshal(e.Attrs, &a); err != nil {
+			return fmt.Errorf("decode %s: %w", e.Type, err)
+		}
+		all := slices.SortedFunc(slices.Values(append(slices.Clone(t.SignedOut), a.Session)), time.Time.Compare)
+		next.SignedOut = all[max(0, len(all)-maxSignedOut):]
 	case TokenCertified:
 		if err := next.certify(e); err != nil {
 			return err
@@ -304,6 +321,9 @@ type Token struct {
 
 	// Devices lists the SHA-256 hashes of the public keys for which the token's holder has certificates.
 	Devices []string `json:"devices,omitempty"`
+
+	// SignedOut lists the browser sessions that were ended, oldest first. Its expiry time, in nanoseconds, identifies a session.
+	SignedOut []time.Time `json:"signed_out,omitempty"`
 
 	// Former is the secret that the newest rotation replaced; it is nil if the token was never rotated.
 	Former *FormerSecret `json:"former,omitempty"`

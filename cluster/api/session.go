@@ -3,10 +3,8 @@ package api
 import (
 	"cmp"
 	"net/http"
-	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
-	"github.com/entropy-fabric/entropy/cluster/identity"
 )
 
 // Console serves the web console. Its scripts use this API like any other client.
@@ -31,9 +29,6 @@ func (s *Server) consoleRoutes() []route {
 	return list
 }
 
-// renewAfter is the age at which an active browser session is renewed.
-const renewAfter = 24 * time.Hour
-
 func (s *Server) getSession(w *response, r *http.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
@@ -51,9 +46,6 @@ func (s *Server) getSession(w *response, r *http.Request) error {
 		if rt.access != public && rt.admits(p) {
 			info.May = append(info.May, rt.method+" "+rt.pattern)
 		}
-	}
-	if r.Header.Get("Authorization") == "" && until.Sub(s.conf.Now()) < identity.SessionFor-renewAfter {
-		http.SetCookie(w, s.conf.Auth.Session(cmp.Or(p.Token, p.Name), r.TLS != nil))
 	}
 	return answer(w, http.StatusOK, info)
 }
@@ -75,7 +67,13 @@ func (s *Server) openSession(w *response, r *http.Request) error {
 	return nil
 }
 
+// closeSession ends the request's session, so that no copy of its cookie works.
 func (s *Server) closeSession(w *response, r *http.Request) error {
+	if token, session, ok := s.conf.Auth.SessionOf(r); ok && s.conf.Tokens != nil {
+		if err := s.conf.Tokens.SignOut(r.Context(), token, session); err != nil {
+			return err
+		}
+	}
 	http.SetCookie(w, s.conf.Auth.NoSession())
 	w.WriteHeader(http.StatusNoContent)
 	return nil

@@ -6,6 +6,7 @@ import (
 	"crypto/ed25519"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/auth"
@@ -22,6 +23,8 @@ type Tokens interface {
 	List(ctx context.Context) ([]auth.TokenInfo, error)
 	// Revoke revokes a token and cancels its open requests.
 	Revoke(ctx context.Context, id string) (auth.TokenInfo, error)
+	// SignOut ends one browser session of a token; see [auth.Token.SessionEnded].
+	SignOut(ctx context.Context, id string, session time.Time) error
 	// Rotate gives a token a new secret, which is valid alongside the old one.
 	Rotate(ctx context.Context, id string, r auth.TokenRotation) (auth.CreatedToken, error)
 	// Change changes a user's role or tenant.

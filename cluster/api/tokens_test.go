@@ -28,6 +28,8 @@ type fakeTokens struct {
 
 func (f *fakeTokens) BindWorker(context.Context, entropy.WorkerID, [32]byte) error { return nil }
 
+func (f *fakeTokens) SignOut(context.Context, string, time.Time) error { return nil }
+
 func (f *fakeTokens) note(v any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -246,6 +246,21 @@ func (ts *Tokens) List(context.Context) ([]auth.TokenInfo, error) {
 	return list, nil
 }
 
+// SignOut implements [api.Tokens].
+func (ts *Tokens) SignOut(ctx context.Context, id string, session time.Time) error {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	t := ts.tokens[id]
+	if t == nil || t.SessionEnded(session) {
+		return nil
+	}
+	change, err := t.Change(auth.TokenSignedOut, auth.TokenUse{Session: session}, ts.conf.Now())
+	if err != nil {
+		return err
+	}
+	return ts.record(ctx, change)
+}
+
 // Revoke implements [api.Tokens]. It refuses to revoke the last admin token, because only a restart could then create
 // another.
 func (ts *Tokens) Revoke(ctx context.Context, id string) (auth.TokenInfo, error) {

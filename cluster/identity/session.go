@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// SessionFor is how long a browser stays signed in without being used.
-	SessionFor = 30 * 24 * time.Hour
+	// sessionTTL is how long a browser stays signed in. Use does not extend it, so a copied cookie expires too.
+	sessionTTL = 7 * 24 * time.Hour
 	// CodeFor is how long a one-time login code is valid.
 	CodeFor = 10 * time.Minute
 	// maxCodes limits the number of unused login codes. The oldest is evicted first.
@@ -88,8 +88,8 @@ func (a *Authenticator) Enter(text string) (token string, err error) {
 // Session returns the cookie that keeps a browser signed in as the holder of a token. The session is valid only as long
 // as the token's current secret is.
 func (a *Authenticator) Session(token string, secure bool) *http.Cookie {
-	until := a.now().Add(SessionFor)
-	value := token + "." + strconv.FormatInt(until.Unix(), 10)
+	until := a.now().Add(sessionTTL)
+	value := token + "." + strconv.FormatInt(until.UnixNano(), 10)
 	value += "." + a.sign(value, a.liveHash(token))
 	return &http.Cookie{Name: a.cookie(), Value: value, Path: "/", Expires: until, Secure: secure, HttpOnly: true, SameSite: http.SameSiteStrictMode}
 }
@@ -124,6 +124,23 @@ func (a *Authenticator) liveHash(id string) string {
 	return t.Hash
 }
 
+// SessionOf returns the token and the expiry time that identify a request's browser session, if it has a valid one.
+func (a *Authenticator) SessionOf(r *http.Request) (token string, session time.Time, ok bool) {
+	t, _, ok := a.session(r)
+	if !ok {
+		return "", time.Time{}, false
+	}
+	c, _ := r.Cookie(a.cookie()) // session has read it
+	return t.ID, expiryOf(c.Value), true
+}
+
+// expiryOf returns the time in a cookie, which has the form TOKEN.TIME.MAC. It does not verify the cookie.
+func expiryOf(cookie string) time.Time {
+	fields := strings.Split(cookie, ".")
+	nanoseconds, _ := strconv.ParseInt(fields[max(0, len(fields)-2)], 10, 64)
+	return time.Unix(0, nanoseconds).UTC()
+}
+
 // session verifies a request's session cookie, and returns its token and expiry time.
 func (a *Authenticator) session(r *http.Request) (auth.Token, time.Time, bool) {
 	c, err := r.Cookie(a.cookie())
@@ -135,12 +152,11 @@ func (a *Authenticator) session(r *http.Request) (auth.Token, time.Time, bool) {
 	if k < 0 {
 		return auth.Token{}, time.Time{}, false
 	}
-	seconds, err := strconv.ParseInt(c.Value[k+1:i], 10, 64)
-	until := time.Unix(seconds, 0)
+	until := expiryOf(c.Value)
 	a.mu.RLock()
 	t, known := a.tokens[c.Value[:k]]
 	a.mu.RUnlock()
-	if err != nil || !known || t.Revoked {
+	if !known || t.Revoked || t.SessionEnded(until) {
 		return t, until, false
 	}
 	same := hmac.Equal([]byte(a.sign(c.Value[:i], t.Hash)), []byte(c.Value[i+1:]))

@@ -20,7 +20,7 @@ import (
 const uiLong = `Open the web console in a browser, logged in as the current user.
 
 The printed URL contains a code that logs in one browser, once, within ten minutes. The
-browser then stays logged in.
+browser then stays logged in for a week, or until you sign out.
 
 Browsers do not trust the control plane's CA. If the control plane requires TLS, the command
 therefore serves the console through a local proxy until you press Ctrl-C. With --no-open
