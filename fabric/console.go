@@ -3,9 +3,11 @@ package fabric
 import (
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,12 +26,16 @@ const historyJobs = 10_000
 // loadHistory loads the history of jobs and workers from before this start.
 func (c *Control) loadHistory(ctx context.Context) {
 	jobs, err := c.journal.Ended(ctx, time.Now().Add(-jobs.MaxHistory), historyJobs)
-	if err == nil {
-		err = c.journal.EachLeased(ctx, func(j *entropy.Job) error {
-			jobs = append(jobs, j)
-			return nil
-		})
+	waiting, ierr := c.journal.Interrupted(ctx, historyJobs)
+	byID := map[entropy.JobID]*entropy.Job{} // a job that is assigned meanwhile is read twice
+	for _, j := range waiting {
+		byID[j.ID] = j
 	}
+	err = errors.Join(err, ierr, c.journal.EachLeased(ctx, func(j *entropy.Job) error {
+		byID[j.ID] = j
+		return nil
+	}))
+	jobs = slices.AppendSeq(jobs, maps.Values(byID))
 	workers, werr := c.journal.Workers(ctx)
 	for _, w := range workers {
 		page, err := c.journal.Events(ctx, entropy.EventFilter{Entity: core.Entity(core.KindWorker, string(w.ID)), Limit: historyJobs})

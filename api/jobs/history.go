@@ -46,6 +46,12 @@ type Absence struct {
 	From   time.Time  `json:"from"`
 	To     *time.Time `json:"to"` // nil while the absence continues
 	Reason string     `json:"reason,omitempty"`
+
+	// What became of the worker's jobs that the caller may see. Only GET /v1/history sets these.
+	Kept      int           `json:"kept,omitempty"`      // kept running
+	Restarted int           `json:"restarted,omitempty"` // started a new attempt
+	Lost      int           `json:"lost,omitempty"`      // did neither, so far
+	Delay     core.Duration `json:"delay,omitzero"`      // the longest time from a loss to the new attempt
 }
 
 // MaxHistory is how far back a [History] goes.

@@ -25,7 +25,43 @@ func (s *Server) getHistory(w *response, r *http.Request) error {
 	if s.conf.History == nil {
 		return entropy.Errorf(entropy.CodeNotFound, "this server does not record history").WithHint("send the request to the control plane")
 	}
-	return answer(w, http.StatusOK, ownHistory(r.Context(), s.conf.History(s.conf.Now().Add(-since))))
+	return answer(w, http.StatusOK, withOutcomes(ownHistory(r.Context(), s.conf.History(s.conf.Now().Add(-since)))))
+}
+
+// An attempt is not declared lost at the same moment as its worker. Its lease may expire earlier, or the worker may
+// return without it.
+const (
+	lostBefore = 90 * time.Second
+	lostAfter  = 5 * time.Second
+)
+
+// withOutcomes counts what became of the jobs of each absent worker.
+func withOutcomes(h jobs.History) jobs.History {
+	restarts := map[int64]time.Time{} // by the ID of the interrupted stint
+	for i := range h.Workers {
+		for _, s := range h.Workers[i].Stints {
+			restarts[s.After] = s.From
+		}
+	}
+	for i := range h.Workers {
+		w, counted := &h.Workers[i], map[int64]bool{} // a loss belongs to one absence
+		for k := range w.Away {
+			a := &w.Away[k]
+			for _, s := range w.Stints {
+				lost := s.End == entropy.EndLost && s.To.After(a.From.Add(-lostBefore)) && (a.To == nil || s.To.Before(a.To.Add(lostAfter)))
+				switch restart, restarted := restarts[s.ID]; {
+				case counted[s.ID], s.From.After(a.From), !lost && s.To != nil && s.To.Before(a.From): // it was not there
+				case lost && restarted:
+					a.Restarted, a.Delay, counted[s.ID] = a.Restarted+1, max(a.Delay, core.Duration(restart.Sub(*s.To))), true
+				case lost, a.To == nil:
+					a.Lost, counted[s.ID] = a.Lost+1, true
+				default:
+					a.Kept++
+				}
+			}
+		}
+	}
+	return h
 }
 
 func (s *Server) getWaiting(w *response, r *http.Request) error {

@@ -27,11 +27,20 @@ func (r *Reader) EachPast(ctx context.Context, since time.Time, gpus bool, f fun
 }
 
 // Ended returns up to limit jobs that ended at or after since, most recently submitted first.
-func (r *Reader) Ended(ctx context.Context, since time.Time, limit int) (jobs []*entropy.Job, err error) {
-	const sql = "SELECT " + jobColumns + " FROM job j " + jobJoins + " WHERE j.finished_ms >= ? ORDER BY j.ordinal DESC LIMIT ?"
+func (r *Reader) Ended(ctx context.Context, since time.Time, limit int) ([]*entropy.Job, error) {
+	return r.newestJobs(ctx, fmt.Sprintf("j.finished_ms >= %d", since.UnixMilli()), limit)
+}
+
+// Interrupted returns up to limit jobs that wait for a worker and may have had an attempt, most recently submitted first.
+func (r *Reader) Interrupted(ctx context.Context, limit int) ([]*entropy.Job, error) {
+	return r.newestJobs(ctx, "j.finished_ms IS NULL AND j.state IN ('lost', 'retrying', 'pending') AND j.version > 3", limit)
+}
+
+func (r *Reader) newestJobs(ctx context.Context, which string, limit int) (jobs []*entropy.Job, err error) {
+	sql := "SELECT " + jobColumns + " FROM job j " + jobJoins + " WHERE " + which + " ORDER BY j.ordinal DESC LIMIT ?"
 	err = r.with(ctx, func(c *conn) error {
 		var rows []stored
-		if err := c.each(ctx, sql, []driver.Value{since.UnixMilli(), int64(limit)}, func(row []driver.Value) error {
+		if err := c.each(ctx, sql, []driver.Value{int64(limit)}, func(row []driver.Value) error {
 			rows = append(rows, scanJob(row))
 			return nil
 		}); err != nil {

@@ -35,7 +35,8 @@ type Keeper struct {
 	completeFrom time.Time // the history is complete from this time on
 	workers      map[entropy.WorkerID]*worker
 	live         map[entropy.AssignmentID]*stint
-	interrupted  map[entropy.JobID]*stint // lost or preempted stints whose job has not restarted yet
+	interrupted  map[entropy.JobID]*stint        // lost or preempted stints whose job has not restarted yet
+	lost         map[entropy.AssignmentID]*stint // their attempts may still return
 	last         int64
 	count        int
 	control      []jobs.Absence
@@ -51,7 +52,8 @@ type worker struct {
 	lanes [][]*stint
 	busy  int // lanes[:busy], the first rows of the timeline, are known to have a running job
 	away  []jobs.Absence
-	boot  string
+
+	boot, nonce string // of its latest registration
 
 	joined time.Time // its first registration; zero if unknown
 }
@@ -66,7 +68,7 @@ type stint struct {
 func New(now func() time.Time) *Keeper {
 	return &Keeper{loading: true, over: map[entropy.AssignmentID]bool{}, now: now, began: now().Truncate(time.Millisecond),
 		completeFrom: now().Add(-jobs.MaxHistory), workers: map[entropy.WorkerID]*worker{}, live: map[entropy.AssignmentID]*stint{},
-		interrupted: map[entropy.JobID]*stint{}}
+		interrupted: map[entropy.JobID]*stint{}, lost: map[entropy.AssignmentID]*stint{}}
 }
 
 // Follow records a committed batch. It does not block.
@@ -146,6 +148,9 @@ func (k *Keeper) job(before, j *entropy.Job) {
 }
 
 func (k *Keeper) attempt(before, j *entropy.Job, a *entropy.Attempt) {
+	if s := k.lost[a.AssignmentID]; s != nil && a.StartedAt != nil && a.End != entropy.EndLost {
+		k.revive(s, j, a)
+	}
 	if a.StartedAt == nil || k.over[a.AssignmentID] {
 		return
 	}
@@ -159,6 +164,18 @@ func (k *Keeper) attempt(before, j *entropy.Job, a *entropy.Attempt) {
 		k.begin(j, a)
 		k.end(j, a)
 	}
+}
+
+// revive replaces the stint of an attempt that was declared lost, but had kept running.
+func (k *Keeper) revive(s *stint, j *entropy.Job, a *entropy.Attempt) {
+	w := k.workers[s.worker]
+	w.lanes[s.Lane] = slices.DeleteFunc(w.lanes[s.Lane], func(x *stint) bool { return x == s })
+	k.count--
+	delete(k.lost, a.AssignmentID)
+	delete(k.over, a.AssignmentID)
+	delete(k.interrupted, j.ID)
+	k.begin(j, a)
+	k.live[a.AssignmentID].After = s.After
 }
 
 // ended reports whether j shows the attempt with the given assignment ID as ended.
@@ -222,12 +239,15 @@ func (k *Keeper) end(j *entropy.Job, a *entropy.Attempt) {
 	if s.To.Before(s.From) { // clock skew
 		s.To = &s.From
 	}
+	if a.End == entropy.EndLost {
+		k.lost[a.AssignmentID] = s
+	}
 	if a.End == entropy.EndLost || a.End == jobs.EndPreempted {
 		k.interrupted[j.ID] = s
 		return
 	}
 	lane := w.lanes[s.Lane]
-	if n := len(lane); n > 1 && lane[n-1] == s && mergeable(lane[n-2], s) {
+	if n := len(lane); n > 1 && lane[n-1] == s && mergeable(lane[n-2], s) && !w.awayDuring(lane[n-2].From, *s.To) {
 		p := lane[n-2]
 		p.To, p.Job, p.Jobs, p.start = s.To, s.Job, p.Jobs+s.Jobs, s.start
 		if p.Name != s.Name {
@@ -242,6 +262,11 @@ func (k *Keeper) end(j *entropy.Job, a *entropy.Attempt) {
 func mergeable(p, s *stint) bool {
 	return p.Tenant == s.Tenant && p.End == entropy.EndSucceeded && s.End == p.End && s.After == 0 &&
 		s.To.Sub(s.From) < mergeThreshold && p.To.Sub(p.start) < mergeThreshold && s.From.Sub(*p.To) < mergeThreshold
+}
+
+// awayDuring reports whether an absence began in a period. Stints are not merged across one, so that its jobs can be counted.
+func (w *worker) awayDuring(from, to time.Time) bool {
+	return slices.ContainsFunc(w.away, func(a jobs.Absence) bool { return a.From.After(from) && a.From.Before(to) })
 }
 
 func (k *Keeper) of(id entropy.WorkerID) *worker {
@@ -259,30 +284,41 @@ func (k *Keeper) worker(e *jobs.Worker) {
 	if e.Version == 1 {
 		w.joined = e.RegisteredAt
 	}
-	open := len(w.away) > 0 && w.away[len(w.away)-1].To == nil
-	switch gone := e.State == jobs.WorkerLost || e.State == jobs.WorkerLeft; {
-	case gone && !open:
-		at := k.now()
-		if e.LostAt != nil {
-			at = *e.LostAt
-		}
-		reason := ""
-		if e.State == jobs.WorkerLeft {
-			reason = "left"
-		}
+	switch e.State {
+	case jobs.WorkerLost:
+		w.leave(*cmp.Or(e.LostAt, new(k.now())), "")
+	case jobs.WorkerLeft:
+		w.leave(*cmp.Or(e.LostAt, new(k.now())), "left")
+	default:
+		w.appear(k.now(), e.BootID, e.Nonce)
+	}
+	w.boot, w.nonce = e.BootID, e.Nonce
+}
+
+func (w *worker) isAway() bool { return len(w.away) > 0 && w.away[len(w.away)-1].To == nil }
+
+// leave begins an absence, unless the worker is away already.
+func (w *worker) leave(at time.Time, reason string) {
+	if !w.isAway() {
 		w.away = append(w.away, jobs.Absence{From: at, Reason: reason})
-	case !gone && open:
+	}
+}
+
+// appear ends the worker's absence, if it is away. Its boot ID and its agent's nonce tell why it was.
+func (w *worker) appear(at time.Time, boot, nonce string) {
+	if w.isAway() {
 		a := &w.away[len(w.away)-1]
-		a.To = new(k.now())
-		switch {
+		switch a.To = &at; {
 		case a.Reason != "":
-		case w.boot != e.BootID:
+		case w.boot != boot:
 			a.Reason = "started anew"
+		case w.nonce != nonce:
+			a.Reason = "agent restarted"
 		default:
 			a.Reason = "cut off"
 		}
 	}
-	w.boot = e.BootID
+	w.boot, w.nonce = boot, nonce
 }
 
 // forget drops the entries that ended before the given time. If too many remain, it repeatedly drops the older half of
@@ -304,6 +340,7 @@ func (k *Keeper) forget(before time.Time) {
 			}
 		}
 		maps.DeleteFunc(k.interrupted, func(_ entropy.JobID, s *stint) bool { return s.To.Before(before) })
+		maps.DeleteFunc(k.lost, func(_ entropy.AssignmentID, s *stint) bool { return s.To.Before(before) })
 		if before.After(k.completeFrom) {
 			k.completeFrom = before
 		}

@@ -127,3 +127,17 @@ func TestRates(t *testing.T) {
 		t.Errorf("%+v", k.Rates())
 	}
 }
+
+// proves O-2: an attempt that was declared lost, but had kept running, is one stint that has not ended.
+func TestReturnedAttemptIsOneStint(t *testing.T) {
+	now := 3 * time.Hour
+	k := keeper(&now)
+	k.Load(nil, nil, nil)
+	running, lost := run("a", "w", time.Hour, 0, ""), run("a", "w", time.Hour, 2*time.Hour, entropy.EndLost)
+	for _, back := range []*entropy.Job{running, run("a", "w", time.Hour, now, entropy.EndSucceeded)} {
+		k.Follow([]core.Change{{State: running}, {Before: running, State: lost}, {Before: lost, State: back}})
+		if s := of(k.History(day), "w").Stints; len(s) != 1 || s[0].End != back.Attempts[0].End || s[0].After != 0 {
+			t.Errorf("%+v", s)
+		}
+	}
+}

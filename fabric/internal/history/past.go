@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -44,14 +45,17 @@ func (k *Keeper) LoadWorker(id entropy.WorkerID, events []entropy.Event) {
 		if !e.TS.Before(k.began) {
 			break
 		}
-		open := len(w.away) > 0 && w.away[len(w.away)-1].To == nil
-		switch {
-		case !open && e.Type == jobs.WorkerWentLost:
-			w.away = append(w.away, jobs.Absence{From: e.TS})
-		case !open && e.Type == jobs.WorkerDeparted:
-			w.away = append(w.away, jobs.Absence{From: e.TS, Reason: "left"})
-		case open && (e.Type == jobs.WorkerRegistered || e.Type == jobs.WorkerReturned):
-			w.away[len(w.away)-1].To = &e.TS
+		switch e.Type {
+		case jobs.WorkerWentLost:
+			w.leave(e.TS, "")
+		case jobs.WorkerDeparted:
+			w.leave(e.TS, "left")
+		case jobs.WorkerReturned:
+			w.appear(e.TS, w.boot, w.nonce)
+		case jobs.WorkerRegistered:
+			d, _ := jobs.DecodeWorkerEvent(e) // an unreadable event still ends the absence
+			r := cmp.Or(d.Attrs.Registration, &jobs.Registration{})
+			w.appear(e.TS, r.BootID, r.Nonce)
 		}
 	}
 	w.away = slices.DeleteFunc(w.away, func(a jobs.Absence) bool { return a.To != nil && a.To.Before(k.completeFrom) })
