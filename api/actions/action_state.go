@@ -22,6 +22,7 @@ type Action struct {
 	State   ActionState  `json:"state"`
 	Reason  ActionReason `json:"reason,omitempty"`  // why the action failed
 	Message string       `json:"message,omitempty"` // human-readable
+	Status  string       `json:"status,omitempty"`  // the result of [Action.Describe]; only responses over HTTP have it
 
 	Spec           ActionSpec        `json:"spec"`
 	Request        json.RawMessage   `json:"request,omitempty"` // the request envelope, including unknown fields
@@ -339,4 +340,19 @@ func (a *Action) Summary() *Action {
 		s.Attempts[0].LateResult = nil
 	}
 	return &s
+}
+
+// Describe returns the action's state and what qualifies it, as in "failed (expired), dry run".
+func (a *Action) Describe() string {
+	s := string(a.State)
+	if a.Reason != "" {
+		s += " (" + string(a.Reason) + ")"
+	}
+	if a.Spec.DryRun {
+		s += ", dry run"
+	}
+	if a.CancelRequested && !a.State.Terminal() {
+		s += ", cancel requested"
+	}
+	return s
 }

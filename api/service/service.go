@@ -247,6 +247,8 @@ type WorkerInfo struct {
 	Alarms []string `json:"alarms,omitempty"`
 	// GPUHolders lists the jobs that hold the worker's GPUs.
 	GPUHolders []GPUHolder `json:"gpu_holders,omitempty"`
+	// GPUStates has the result of [WorkerInfo.GPUState] for each GPU. Only GET /v1/workers sets it.
+	GPUStates []GPUState `json:"gpu_states,omitempty"`
 }
 
 // GPUHolder is a job's share of a GPU. For another tenant's job, a user gets only the share, unless
@@ -345,6 +347,8 @@ type Alarm struct {
 	Subject string `json:"subject,omitempty"` // the worker, job, sink or file; "" for the control plane
 	Text    string `json:"text"`
 	Hint    string `json:"hint,omitempty"` // the next step, unless Text includes it
+
+	Job core.JobID `json:"job_id,omitempty"` // the first of the held actors that it is about
 }
 
 // SecretWorkerService lets a worker fetch its jobs' secrets from the control plane. The vault provides it, and not the

@@ -76,11 +76,13 @@ func (s *Server) listActions(w *response, r *http.Request) error {
 	if page.Actions == nil {
 		page.Actions = []*actions.Action{}
 	}
-	if who := core.PrincipalFrom(r.Context()); !redact.SeesAll(who) && who.Within() == "" {
-		for i, a := range page.Actions { // hide every digest: a summary does not show whether the hashed request has environment variables
-			summary := *a
-			summary.Digest, page.Actions[i] = "", &summary
+	who := core.PrincipalFrom(r.Context())
+	for i, a := range page.Actions {
+		summary := *a
+		if !redact.SeesAll(who) && who.Within() == "" { // hide every digest: a summary does not show whether the hashed request has environment variables
+			summary.Digest = ""
 		}
+		summary.Status, page.Actions[i] = a.Describe(), &summary
 	}
 	return answer(w, http.StatusOK, page)
 }

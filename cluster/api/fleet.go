@@ -23,6 +23,11 @@ func (s *Server) listWorkers(w *response, r *http.Request) error {
 	if workers == nil {
 		workers = []entropy.WorkerInfo{}
 	}
+	for i := range workers {
+		for _, d := range workers[i].GPUs() {
+			workers[i].GPUStates = append(workers[i].GPUStates, workers[i].GPUState(&d))
+		}
+	}
 	return answer(w, http.StatusOK, service.WorkerList{Workers: workers})
 }
 

@@ -94,6 +94,7 @@ func shownAction(ctx context.Context, x entropy.ActionInfo) entropy.ActionInfo {
 	case !redact.SeesAll(who) && !rights.WroteAction(who, &x.Action):
 		x.Action = *redact.Action(&x.Action)
 	}
+	x.Status = x.Describe()
 	return x
 }
 

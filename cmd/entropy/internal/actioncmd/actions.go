@@ -14,7 +14,6 @@ import (
 	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const actionsLong = `Request and track actions. An action is a request to run a named command once, on one
@@ -75,7 +74,7 @@ func actionsListCommand(a *cli.App) *cobra.Command {
 				if n := len(x.Attempts); n > 0 {
 					attempt, executor = strconv.Itoa(x.Attempts[n-1].Number), cli.Dash(x.Attempts[n-1].Executor)
 				}
-				t.Row(string(x.ID), x.Spec.Command, actionState(x), cli.Dash(x.Target), cli.Dash(x.Tenant), attempt,
+				t.Row(string(x.ID), x.Spec.Command, x.Describe(), cli.Dash(x.Target), cli.Dash(x.Tenant), attempt,
 					cli.Age(&x.CreatedAt, now), executor, cli.Shorten(cli.Printable(cli.Dash(cmp.Or(waiting(x), x.Message))), 60))
 			}
 			return t
@@ -89,17 +88,6 @@ func waiting(x *actions.Action) string {
 		return "waiting " + why
 	}
 	return ""
-}
-
-func actionState(x *actions.Action) string {
-	s := string(x.State) + human.InBrackets(string(x.Reason))
-	if x.Spec.DryRun {
-		s += ", dry run"
-	}
-	if x.CancelRequested && !x.State.Terminal() {
-		s += ", cancel requested"
-	}
-	return s
 }
 
 func actionsShowCommand(a *cli.App) *cobra.Command {
@@ -152,7 +140,7 @@ func showAction(a *cli.App, info *entropy.ActionInfo) error {
 func actionTable(x *entropy.ActionInfo) *cli.Table {
 	t := new(cli.Table)
 	t.Row("ID", string(x.ID))
-	t.Row("State", actionState(&x.Action))
+	t.Row("State", x.Describe())
 	t.Row("Command", x.Spec.Command)
 	optional := func(name, value string) {
 		if value != "" {
@@ -242,7 +230,7 @@ func actionVerb(a *cli.App, verb entropy.ActionVerb, info *entropy.ActionInfo) *
 			return err
 		},
 		show: func() error {
-			return a.One(*info, func() error { return a.Printf("%s  %s\n", info.ID, actionState(&info.Action)) })
+			return a.One(*info, func() error { return a.Printf("%s  %s\n", info.ID, info.Describe()) })
 		}}
 }
 

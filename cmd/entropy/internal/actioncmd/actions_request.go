@@ -252,7 +252,7 @@ func requestAction(ctx context.Context, a *cli.App, envelope json.RawMessage, f 
 		return err
 	}
 	if result.Duplicate {
-		a.Notef("this action was already requested; its state is %s", actionState(&result.Action.Action))
+		a.Notef("this action was already requested; its state is %s", result.Action.Describe())
 	}
 	if !f.wait {
 		return a.One(result, func() error { return a.Printf("%s\n", result.Action.ID) })
@@ -305,5 +305,5 @@ func actionOutcome(info *entropy.ActionInfo) error {
 	if info.State == entropy.ActionSucceeded {
 		return nil
 	}
-	return cli.Outcome{Code: cli.ExitJobFailed, Message: "action " + string(info.ID) + " " + actionState(&info.Action)}
+	return cli.Outcome{Code: cli.ExitJobFailed, Message: "action " + string(info.ID) + " " + info.Describe()}
 }

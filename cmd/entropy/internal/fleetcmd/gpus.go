@@ -26,6 +26,7 @@ type workerGPU struct {
 	Missing bool                `json:"missing,omitempty"`
 	Holders []service.GPUHolder `json:"holders,omitempty"`
 
+	health  string
 	suspect bool // its worker has an alarm or a restriction, which may be about this GPU
 }
 
@@ -34,7 +35,7 @@ func gpusOf(workers []entropy.WorkerInfo) (list []workerGPU) {
 	for i := range workers {
 		if w := &workers[i]; w.State != jobs.WorkerLeft {
 			for _, d := range w.GPUs() {
-				list = append(list, workerGPU{w.ID, d, false, holdersOf(w, &d), len(w.Alarms)+len(w.Restrictions) > 0})
+				list = append(list, workerGPU{w.ID, d, false, holdersOf(w, &d), w.GPUState(&d).Health, len(w.Alarms)+len(w.Restrictions) > 0})
 			}
 			for _, d := range w.MissingDevices {
 				list = append(list, workerGPU{Worker: w.ID, Device: d, Missing: true})
@@ -52,7 +53,7 @@ func gpuTable(list []workerGPU, now time.Time) *cli.Table {
 		if d.Memory > 0 {
 			memory = human.Size(d.Memory)
 		}
-		state := gpuState(d, list[i].Holders, now)
+		state := gpuState(list[i].health, list[i].Holders, now)
 		if list[i].Missing {
 			state = "missing"
 		} else if state == "ok" && list[i].suspect {
@@ -88,8 +89,8 @@ func holderWords(holders []service.GPUHolder, now time.Time) string {
 }
 
 // gpuState describes who holds a GPU, and its health.
-func gpuState(d *jobs.Device, holders []service.GPUHolder, now time.Time) string {
-	health, held := gpuHealth(d), holderWords(holders, now)
+func gpuState(health string, holders []service.GPUHolder, now time.Time) string {
+	held := holderWords(holders, now)
 	switch {
 	case held == "":
 		return health
@@ -97,23 +98,6 @@ func gpuState(d *jobs.Device, holders []service.GPUHolder, now time.Time) string
 		return held
 	}
 	return health + "; " + held
-}
-
-// gpuHealth describes whether a GPU is schedulable and, if not, why.
-func gpuHealth(d *jobs.Device) string {
-	switch why := d.Why(); {
-	case d.Lost:
-		return "lost: " + why
-	case why != "" && d.Aside == "" && d.Fault == d.Trusted:
-		return "busy: " + why
-	case why != "":
-		return "set aside: " + why
-	case d.Fault != "":
-		return "in use despite " + d.Fault
-	case d.Occupied > 0:
-		return "used by other programs, so it gets jobs last"
-	}
-	return "ok"
 }
 
 // usableGPUs formats the number of a worker's schedulable GPUs, as in "4" or "3 of 4".

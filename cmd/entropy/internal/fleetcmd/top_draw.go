@@ -162,8 +162,8 @@ func (t *top) gpuLines() (string, []topLine) {
 					}
 				}
 			}
-			if d.Why() != "" {
-				busy, color = cli.Printable(d.Why()), red
+			if d.Why() != "" || w.State == jobs.WorkerLost {
+				busy, color = cli.Printable(w.GPUState(d).Health), red
 			}
 			lines = append(lines,
 				topLine{fmt.Sprintf("%-20s %3d  %-24s %s", cli.Shorten(string(w.ID), 20), d.Index, cli.Shorten(cli.Printable(d.Model), 24), busy), color})

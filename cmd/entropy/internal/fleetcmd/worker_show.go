@@ -133,7 +133,8 @@ func workerFacts(w *entropy.WorkerInfo, now time.Time) *cli.Table {
 		add("Load", fmt.Sprintf("%.0f%% CPU, %s memory used, %s disk free", 100*l.CPU, human.Size(l.MemoryUsed), human.Size(l.DiskFree)))
 	}
 	for _, d := range w.GPUs() {
-		add("GPU "+strconv.Itoa(d.Index), strings.TrimSpace(d.Model+" "+d.Profile+human.InBrackets(gpuState(&d, holdersOf(w, &d), now))))
+		state := gpuState(w.GPUState(&d).Health, holdersOf(w, &d), now)
+		add("GPU "+strconv.Itoa(d.Index), strings.TrimSpace(d.Model+" "+d.Profile+human.InBrackets(state)))
 	}
 	for _, d := range w.MissingDevices {
 		add("Missing", d.String())

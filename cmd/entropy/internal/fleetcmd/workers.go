@@ -182,7 +182,7 @@ func modeCommand(a *cli.App, mode entropy.WorkerMode, short string) *cobra.Comma
 		}
 		return a.One(info, func() error {
 			if d, err := info.Device(gpu); gpu != "" && err == nil {
-				return a.Printf("%s  %s: %s\n", info.ID, d, gpuHealth(d))
+				return a.Printf("%s  %s: %s\n", info.ID, d, info.GPUState(d).Health)
 			}
 			return a.Printf("%s  %s, %d running\n", info.ID, WorkerState(&info.Worker), info.Running)
 		})
