@@ -141,6 +141,8 @@ type Deviation struct {
 	Open    bool       `json:"open"`
 	EndedAt *time.Time `json:"ended_at"`
 	Ended   string     `json:"ended,omitempty"` // how the deviation ended; see [RecoveredAttrs]
+	// Historical marks an open alarm that was found in old events, such as an import. It says nothing about the present.
+	Historical bool `json:"historical,omitempty"`
 }
 
 // DeviationFilter selects deviations.

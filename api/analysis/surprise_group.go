@@ -19,6 +19,32 @@ type DeviationGroup struct {
 	Cases    int       `json:"cases"`    // number of distinct cases; 0 if no member belongs to a case
 	First    time.Time `json:"first"`    // earliest detection time
 	Last     time.Time `json:"last"`
+	// Members has an entry for each entity, that of the embedded Deviation first.
+	Members []GroupMember `json:"members,omitempty"`
+}
+
+// GroupMember is the part of a [DeviationGroup] that concerns one entity.
+type GroupMember struct {
+	EntityID string `json:"entity_id"`
+	Step     string `json:"step"`
+	ID       string `json:"id"`      // one of the entity's deviations: an open one, if there is any
+	Open     bool   `json:"open"`    // whether that deviation is open
+	Overdue  int    `json:"overdue"` // number of the entity's cases that are overdue now
+}
+
+// note adds a deviation to the member for its entity. places holds the positions of the group's members.
+func (g *DeviationGroup) note(d *Deviation, places map[string]int) {
+	if _, known := places[d.EntityID]; !known {
+		places[d.EntityID] = len(g.Members)
+		g.Members = append(g.Members, GroupMember{EntityID: d.EntityID, Step: d.Step, ID: d.ID})
+	}
+	m := &g.Members[places[d.EntityID]]
+	if d.Open && !m.Open {
+		m.Step, m.ID, m.Open = d.Step, d.ID, true
+	}
+	if d.Open && (d.Channel == "late" || d.Channel == "missing") && d.CaseID() != "" {
+		m.Overdue++
+	}
 }
 
 // groupGap is the longest gap between deviations with the same cause. It spans a weekend.
@@ -134,7 +160,7 @@ func isOverdue(d *Deviation) bool {
 
 func buildGroups(all []Deviation, find func(int) int) []DeviationGroup {
 	groups, place := []DeviationGroup{}, map[int]int{}
-	entities, cases := map[int]map[string]bool{}, map[int]map[string]bool{}
+	entities, cases := map[int]map[string]int{}, map[int]map[string]bool{}
 	open := map[groupEntity]bool{}         // entities with an open deviation in the group
 	current := map[groupFault]*Deviation{} // the open deviations
 	urgency := map[groupEntity]int{}       // an entity that is overdue itself comes first, then the one with the most overdue cases
@@ -161,7 +187,7 @@ func buildGroups(all []Deviation, find func(int) int) []DeviationGroup {
 			n = len(groups)
 			place[root] = n
 			groups = append(groups, DeviationGroup{Deviation: *candidate, First: d.At, Last: d.At})
-			entities[n], cases[n] = map[string]bool{}, map[string]bool{}
+			entities[n], cases[n] = map[string]int{}, map[string]bool{}
 		}
 		g := &groups[n]
 		if more := urgency[groupEntity{root, d.EntityID}] - urgency[groupEntity{root, g.EntityID}]; more > 0 || more == 0 && explains(candidate, &g.Deviation) {
@@ -174,13 +200,16 @@ func buildGroups(all []Deviation, find func(int) int) []DeviationGroup {
 		if d.At.After(g.Last) {
 			g.Last = d.At
 		}
-		entities[n][d.EntityID] = true
+		g.note(&all[i], entities[n])
 		if c := d.CaseID(); c != "" {
 			cases[n][c] = true
 		}
 	}
 	for n := range groups {
-		groups[n].Entities, groups[n].Cases = len(entities[n]), len(cases[n])
+		g := &groups[n]
+		g.Entities, g.Cases = len(entities[n]), len(cases[n])
+		own := entities[n][g.EntityID]
+		g.Members[0], g.Members[own] = g.Members[own], g.Members[0]
 	}
 	return groups
 }

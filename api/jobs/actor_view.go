@@ -13,6 +13,7 @@ type ActorView struct {
 	Timers    []MessageView   `json:"timers,omitempty"`     // the earliest first
 	Rejected  []MessageView   `json:"rejected,omitempty"`   // the newest first
 	LastError string          `json:"last_error,omitempty"` // why the newest failed turn or attempt failed
+	Suspect   uint64          `json:"suspect,omitempty"`    // see [Job.Suspect]
 	Runner    string          `json:"runner,omitempty"`     // for a named actor with messages: which runner has it, or why none does
 }
 

@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -102,8 +103,25 @@ func (j *Job) explainActorHeld(add func(code, fix, format string, args ...any)) 
 	if !j.ActorHeld() || j.State == Running {
 		return
 	}
-	add(HurdleHeld, "entropy release "+string(j.ID), "it has been held since %s, keeps its state and messages, and retries by itself%s",
-		plain.Stamp(*j.Actor.HeldSince), plain.Detail(j.Message))
+	fix, blame := "entropy release "+string(j.ID), ""
+	if n := j.Suspect(); n > 0 {
+		fix, blame = fmt.Sprintf("entropy release --skip %d %s", n, j.ID), fmt.Sprintf("; skip message %d if it causes the error", n)
+	}
+	add(HurdleHeld, fix, "it has been held since %s, keeps its state and messages, and retries by itself%s%s",
+		plain.Stamp(*j.Actor.HeldSince), plain.Detail(j.Message), blame)
+}
+
+// Suspect returns the number of the message on which a held actor probably fails: the one that it was handling, or else
+// the first that waits. It returns 0 if the job is not a held actor, or no message waits.
+func (j *Job) Suspect() uint64 {
+	if !j.ActorHeld() {
+		return 0
+	}
+	a := j.ActorRecord()
+	if first := a.Gaps.Next(max(a.Through, j.Mail().Done)); first <= j.Mail().Last {
+		return cmp.Or(a.Handling, first)
+	}
+	return 0
 }
 
 // SkipMail rejects a waiting message of a persistent actor at its owner's request, and starts a new attempt.

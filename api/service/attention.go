@@ -15,7 +15,7 @@ type Attention struct {
 	Concerns []Concern `json:"concerns"` // grouped by kind, the alarms and workers first
 	Omitted  int       `json:"omitted"`  // further concerns that are not listed
 	// Anomalies are the analyzer's alarms, grouped by cause, the open ones first. Each open
-	// one is also a concern.
+	// one is also a concern, unless it is muted.
 	Anomalies []analysis.DeviationGroup `json:"anomalies"`
 	// Unchecked lists the checks that could not run, with the reasons. If it is not empty, there may be more concerns.
 	Unchecked []string `json:"unchecked"`

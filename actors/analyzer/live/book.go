@@ -177,6 +177,7 @@ func (b *book) selected(tenant string, f entropy.DeviationFilter) []entropy.Devi
 			continue
 		}
 		shown.Muted = d.Muted || b.covers(d.EntityID, d.Step, s, d.At)
+		shown.Historical = b.alarms[d] != nil && b.alarms[d].old
 		if !s.selectedBy(f, &shown) {
 			continue
 		}

@@ -64,7 +64,8 @@ func (e *engine) openAlarms(f entropy.DeviationFilter, now time.Time) (all []inc
 		}
 		a := incident.Alarm{Deviation: e.present([]entropy.Deviation{*d})[0], EventTags: r.tags, Received: r.received, Old: r.old}
 		a.Muted = d.Muted || b.covers(d.EntityID, d.Step, s, d.At)
-		a.Postponed = a.Muted || r.dormant || b.covers(d.EntityID, d.Step, s, now)
+		a.MutedNow = a.Muted || b.covers(d.EntityID, d.Step, s, now)
+		a.Postponed = a.MutedNow || r.dormant
 		all = append(all, a)
 	}
 	return all

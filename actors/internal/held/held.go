@@ -31,6 +31,7 @@ type group struct {
 
 type actor struct {
 	group
+	id        entropy.JobID
 	number    uint64
 	recovered time.Time // see recoveredAt
 }
@@ -52,7 +53,7 @@ func (x *Index) Changed(before, j *entropy.Job) {
 	if x.actors == nil {
 		x.actors = make(map[entropy.JobID]actor)
 	}
-	a := actor{group{tenant: j.TenantName()}, j.Number, recoveredAt(j)}
+	a := actor{group{tenant: j.TenantName()}, j.ID, j.Number, recoveredAt(j)}
 	if j.Spec.Named != nil {
 		a.kind = j.Spec.Named.Kind
 	} else {
@@ -79,23 +80,30 @@ func recoveredAt(j *entropy.Job) time.Time {
 // Alarms returns the alarms of one tenant, or of all if tenant is "". They omit the actors' names and errors, because
 // alarms are sent to notification targets.
 func (x *Index) Alarms(tenant string, now time.Time) (all []service.Alarm) {
-	numbers := make(map[group][]uint64)
+	groups := make(map[group][]actor)
 	x.mu.Lock()
 	for _, a := range x.actors {
 		if (tenant == "" || tenant == a.tenant) && (a.recovered.IsZero() || now.Before(a.recovered)) {
-			numbers[a.group] = append(numbers[a.group], a.number)
+			groups[a.group] = append(groups[a.group], a)
 		}
 	}
 	x.mu.Unlock()
 	byName := func(a, b group) int { return cmp.Compare(fmt.Sprint(a), fmt.Sprint(b)) }
-	for _, g := range slices.SortedFunc(maps.Keys(numbers), byName) {
-		all = append(all, g.alarm(numbers[g]))
+	for _, g := range slices.SortedFunc(maps.Keys(groups), byName) {
+		var numbers []uint64
+		slices.SortFunc(groups[g], func(a, b actor) int { return cmp.Compare(a.number, b.number) })
+		for _, a := range groups[g] {
+			numbers = append(numbers, a.number)
+		}
+		alarm := g.alarm(numbers)
+		alarm.Job = groups[g][0].id
+		all = append(all, alarm)
 	}
 	return all
 }
 
 func (g group) alarm(numbers []uint64) service.Alarm {
-	if slices.Sort(numbers); g.runner {
+	if g.runner {
 		a := alarms.New(alarms.ActorsHeld, g.tenant+"/"+g.kind+"/", "the program of kind %s in tenant %s fails at its start; its actors keep their "+
 			"states and messages, and retries continue", g.kind, g.tenant)
 		a.Hint = fmt.Sprintf("see the error with entropy logs --stderr %d; after a fix, define the kind again, "+

@@ -30,7 +30,7 @@ func (s *Service) InspectActor(ctx context.Context, id entropy.JobID) (v jobs.Ac
 		return v, err
 	}
 	x, a := &inspection{s: s, job: j}, j.ActorRecord()
-	x.LastError = lastError(j)
+	x.LastError, x.Suspect = lastError(j), j.Suspect()
 	if a.Saved > 0 {
 		x.State = x.body(ctx, a.Saved, "")
 	}

@@ -3,7 +3,6 @@ package overview
 import (
 	"cmp"
 	"context"
-	"slices"
 	"strconv"
 	"time"
 
@@ -14,11 +13,9 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/api/service"
 	"github.com/entropy-fabric/entropy/fabric/internal/problems"
-	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/reasons"
-	"github.com/entropy-fabric/entropy/internal/format/shell"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -31,10 +28,6 @@ const (
 	maxPages = 20
 	// maxExplained limits the calls to Explain for one response.
 	maxExplained = 1000
-	// oldAnomaly is the age from which an open anomaly is shown with its full date.
-	oldAnomaly = 30 * 24 * time.Hour
-	// analyzerTimeout bounds the wait for an analyzer that is busy.
-	analyzerTimeout = 5 * time.Second
 )
 
 // survey collects the problems that need attention, for one call of [Overview.Attention].
@@ -54,7 +47,7 @@ func (o *Overview) Attention(ctx context.Context, status *entropy.Status) servic
 		Concerns: []service.Concern{}, Anomalies: []analysis.DeviationGroup{}, Unchecked: []string{}}
 	s.dismissed, _ = o.dismissed() // without the file, dismissed concerns are shown again
 	for _, alarm := range status.AlarmDetails {
-		s.add(service.Concern{Kind: service.ConcernAlarm, Key: "alarm:" + alarms.Key(alarm), Title: alarms.Line(alarm)})
+		s.alarm(ctx, alarm)
 	}
 	for _, source := range []struct {
 		name  string
@@ -77,6 +70,22 @@ func (s *survey) add(c service.Concern) {
 	if c.At == nil || !s.dismissed.hide(c.Key, *c.At) {
 		s.Concerns = append(s.Concerns, c)
 	}
+}
+
+// alarm adds an alarm. It names a held actor, which the alarm's own text must not, because notification targets get that.
+func (s *survey) alarm(ctx context.Context, a service.Alarm) {
+	c := service.Concern{Kind: service.ConcernAlarm, Key: "alarm:" + alarms.Key(a), Title: alarms.Line(a)}
+	if a.Job != "" {
+		c.Job, _ = s.conf.Service.Job(ctx, a.Job) // without the job, the alarm stands alone
+	}
+	if j := c.Job; j != nil && j.RunnerOf() == "" {
+		name := cmp.Or(j.Spec.Name, strconv.FormatUint(j.Number, 10))
+		if j.Spec.Named != nil {
+			name = j.Spec.Named.String()
+		}
+		c.Title = "actor " + name + " is held: " + c.Title
+	}
+	s.add(c)
 }
 
 // workerKey and anomalyKey return the keys of the concerns that can be dismissed.
@@ -145,62 +154,4 @@ func (s *survey) approvals(ctx context.Context) error {
 		}
 		return page.Next, err
 	})
-}
-
-// anomalies adds the analyzer's open alarms, and the recent ones that the "entropy surprise" command lists by default.
-func (s *survey) anomalies(ctx context.Context) error {
-	if s.conf.Analyzer == nil || s.tenant != "" {
-		return nil
-	}
-	if s.list.AnalyzerErr != nil {
-		return s.list.AnalyzerErr
-	}
-	ctx, cancel := context.WithTimeout(ctx, analyzerTimeout)
-	defer cancel()
-	all, err := s.conf.Analyzer.Deviations(ctx, entropy.DeviationFilter{Bounded: true, Recent: true, Limit: entropy.MaxBatch})
-	if err != nil {
-		return err
-	}
-	recent := make(map[string]bool, len(all))
-	for i := range all {
-		recent[all[i].ID] = true
-	}
-	for i := range s.list.Open {
-		if d := s.list.Open[i].Deviation; d != nil && !d.Muted && !recent[d.ID] {
-			all = append(all, *d)
-		}
-	}
-	groups := analysis.GroupDeviations(all)
-	last, old := map[bool]int{true: 1}, s.conf.Now().Add(-oldAnomaly)
-	slices.SortStableFunc(groups, func(a, b analysis.DeviationGroup) int {
-		return cmp.Or(last[!a.Open]-last[!b.Open], last[a.Last.Before(old)]-last[b.Last.Before(old)], cmp.Compare(b.Bits, a.Bits))
-	})
-	s.Anomalies = groups[:min(len(groups), maxOfKind)]
-	for i := range groups {
-		switch g := &groups[i]; {
-		case analysis.IsPeerChannel(g.Channel), g.Channel == incident.Silent: // already reported among the status alarms
-		case g.Open && i >= maxOfKind:
-			s.Omitted++
-		case g.Open:
-			s.add(service.Concern{Kind: service.ConcernAnomaly, Key: anomalyKey(g.EntityID, g.Step),
-				Dismissible: true, Entity: g.EntityID, Step: g.Step, At: &g.Last,
-				Title: "anomaly in " + g.EntityID + ", step " + g.Step, Detail: describeAnomaly(g, s.list.Open, s.conf.Now())})
-		}
-	}
-	return nil
-}
-
-// describeAnomaly explains an open anomaly. In an imported history, one stays open for years if its series ended with it.
-func describeAnomaly(g *analysis.DeviationGroup, open []problems.Problem, now time.Time) string {
-	text := cmp.Or(append(slices.Clone(g.Why), g.Channel)...)
-	if overdue := describeOverdue(g, open); overdue != "" {
-		text += "; overdue: " + overdue + "; see entropy surprise --open --each"
-	} else if g.Entities > 1 {
-		text += "; other entities had similar anomalies; see entropy surprise --each"
-	}
-	if now.Sub(g.Last) > oldAnomaly {
-		text += "; it dates from " + g.Last.Format(time.DateOnly) +
-			"; to end it, run: entropy surprise adopt " + shell.Words(g.EntityID) + " " + shell.Words(g.Step)
-	}
-	return text
 }

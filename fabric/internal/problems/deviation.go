@@ -47,7 +47,7 @@ func Key(entity, step, channel, direction, correlation string) (key, fault strin
 // OfDeviation describes an alarm of the analyzer, which need not be open.
 func OfDeviation(a *incident.Alarm) Problem {
 	p := Problem{Kind: alarms.Anomaly, Group: a.EntityID, Worker: a.EventTags["worker"], Size: a.Size, Began: a.Window.From, Raised: a.At,
-		Since: a.Received, Postponed: a.Postponed, Deviation: &a.Deviation,
+		Since: a.Received, Postponed: a.Postponed, Muted: a.MutedNow, Deviation: &a.Deviation,
 		Page: "/ui/anomalies?" + url.Values{"entity": {a.EntityID}, "step": {a.Step}, "id": {a.ID}}.Encode()}
 	if p.Key, p.Fault = Key(a.EntityID, a.Step, a.Channel, a.Direction, a.CorrelationID); a.Old {
 		p.Since, p.Wait = time.Time{}, deliveryWait

@@ -42,6 +42,8 @@ type Problem struct {
 
 	// Postponed is set while it must cause no message, as during a mute.
 	Postponed bool `json:"-"`
+	// Muted is set while a mute covers its deviation.
+	Muted bool `json:"-"`
 
 	// Its source, if that is not the status.
 	Deviation *entropy.Deviation  `json:"-"`

@@ -19,6 +19,8 @@ type Alarm struct {
 	Received  time.Time         `json:"received"`   // when the ledger received that event
 	// Old is set if it was older than MaxAge when it was found, as in a first import.
 	Old bool `json:"-"`
+	// MutedNow is set if Muted is, or if a mute that began after the alarm covers the present.
+	MutedNow bool `json:"-"`
 	// Postponed is set while nobody should be notified: it is muted, or it is old and its kind of entity has had no delivery since.
 	Postponed bool `json:"-"`
 }

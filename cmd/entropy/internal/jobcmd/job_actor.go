@@ -43,11 +43,10 @@ func drawActor(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 	record := j.ActorRecord()
 	err = cmp.Or(drawMessages(a, "Waiting messages", v.Waiting, v.Messages), drawMessages(a, "Timers", len(record.Timers), v.Timers),
 		drawMessages(a, "Rejected messages", record.Rejected, v.Rejected))
-	if err != nil || !j.ActorHeld() || len(v.Messages) == 0 {
+	if err != nil || j.Suspect() == 0 {
 		return err
 	}
-	suspect := cmp.Or(record.Handling, v.Messages[0].Number)
-	return a.Printf("\nIf message %d causes the error, reject it with: entropy release --skip %d %s\n", suspect, suspect, cli.JobRef(j))
+	return a.Printf("\nIf message %d causes the error, reject it with: entropy release --skip %[1]d %s\n", j.Suspect(), cli.JobRef(j))
 }
 
 // drawMessages prints the listed messages under a title that counts all of them.
