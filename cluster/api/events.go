@@ -13,16 +13,18 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
 const (
 	maxEvents    = 10_000 // maximum number of events per page
+	maxSearch    = 256    // bytes
 	streamEvents = 500    // events per batch of a stream; bounds the memory that a slow reader holds
 )
 
 // events responds with a page of journal events, or with server-sent events if the client accepts them.
 func (s *Server) events(w *response, r *http.Request) error {
-	f, err := eventFilter(r)
+	f, search, err := eventFilter(r)
 	if err == nil {
 		f.Entity, err = s.scheduleEntity(r.Context(), f.Entity)
 	}
@@ -45,7 +47,63 @@ func (s *Server) events(w *response, r *http.Request) error {
 	if acceptsStream(r) {
 		return s.streamEvents(w, r, f, nil)
 	}
-	return w.result(s.readEvents(r.Context(), f))
+	page, err := s.readEvents(r.Context(), f)
+	page.Events = s.searchEvents(r.Context(), page.Events, search)
+	return w.result(page, err)
+}
+
+// searchEvents keeps the events in which every word occurs, ignoring case. An event's text includes the number and name
+// of its job. The events must be redacted already, or a search would reveal hidden values.
+func (s *Server) searchEvents(ctx context.Context, events []entropy.Event, search string) []entropy.Event {
+	words, found := strings.Fields(strings.ToLower(search)), map[entropy.JobID]*entropy.Job{}
+	if len(words) == 0 {
+		return events
+	}
+	return slices.DeleteFunc(slices.Clone(events), func(e entropy.Event) bool {
+		text := strings.ToLower(fmt.Sprintln(e.Seq, e.ID, e.Type, e.EntityID, s.jobWords(ctx, e.EntityID, found), e.CorrelationID, e.Tags, string(e.Attrs)))
+		return slices.ContainsFunc(words, func(word string) bool { return !containsWord(text, word) })
+	})
+}
+
+// containsWord reports whether word occurs in text. A number must not be part of a longer number, an ID or a time.
+func containsWord(text, word string) bool {
+	if strings.Trim(word, "0123456789.") != "" {
+		return strings.Contains(text, word)
+	}
+	for field := range strings.FieldsFuncSeq(strings.ReplaceAll(text, `":`, " "), func(c rune) bool { return strings.ContainsRune(" \n\",()[]{}", c) }) {
+		if field == word || strings.HasPrefix(field, word+".") {
+			return true
+		}
+	}
+	return false
+}
+
+// jobWords returns the number and name of an entity that is a job or an array, or "". It caches the jobs in found. A
+// member is named after its array, so that a page of a large array's events costs one lookup.
+func (s *Server) jobWords(ctx context.Context, entity string, found map[entropy.JobID]*entropy.Job) string {
+	kind, id := entropy.SplitEntity(entity)
+	if kind != entropy.KindJob && kind != jobs.KindArray {
+		return ""
+	}
+	find := func(id entropy.JobID) *entropy.Job {
+		j, known := found[id]
+		if within := core.PrincipalFrom(ctx).Within(); !known {
+			if j, _ = s.conf.Service.Job(ctx, id); j != nil && within != "" && j.TenantName() != within { // j is nil if it was pruned
+				j = nil
+			}
+			found[id] = j
+		}
+		return j
+	}
+	if i := strings.LastIndexByte(id, '.'); i > 0 {
+		if array := find(entropy.JobID(id[:i])); array != nil && array.Array != nil {
+			return fmt.Sprint(array.Number, id[i:], " ", array.Spec.Name)
+		}
+	}
+	if j := find(entropy.JobID(id)); j != nil {
+		return fmt.Sprint(j.Number, " ", j.Spec.Name)
+	}
+	return ""
 }
 
 func acceptsStream(r *http.Request) bool {
@@ -57,9 +115,12 @@ func acceptsStream(r *http.Request) bool {
 	return false
 }
 
-func eventFilter(r *http.Request) (entropy.EventFilter, error) {
+func eventFilter(r *http.Request) (f entropy.EventFilter, search string, err error) {
 	q := newQuery(r)
-	f := entropy.EventFilter{Latest: q.flag("latest"), Entity: q.text("entity"), Type: q.text("type"),
+	if search = q.text("search"); len(search) > maxSearch || search != "" && acceptsStream(r) {
+		q.bad("search takes at most %d bytes, and cannot be used with a stream", maxSearch)
+	}
+	f = entropy.EventFilter{Latest: q.flag("latest"), Entity: q.text("entity"), Type: q.text("type"),
 		Limit: int(q.number("limit", 0, maxEvents)), Wait: q.wait("wait")}
 	after := q.text("after")
 	if last := r.Header.Get("Last-Event-ID"); last != "" && acceptsStream(r) {
@@ -68,15 +129,10 @@ func eventFilter(r *http.Request) (entropy.EventFilter, error) {
 	if after != "" && f.Latest {
 		q.bad("after and latest cannot be used together")
 	}
-	if err := q.err(); err != nil {
-		return f, err
+	if err = q.err(); err == nil && after != "" {
+		f.After, err = core.ParsePosition(after)
 	}
-	if after == "" {
-		return f, nil
-	}
-	pos, err := core.ParsePosition(after)
-	f.After = pos
-	return f, err
+	return f, search, err
 }
 
 // streamEvents sends events until the client disconnects. Each event's id is its position, so the client can resume

@@ -50,7 +50,8 @@ var (
 	placement = []string{"job!: string: the job of the assignment", "offset: integer: where in the whole these bytes begin"}
 	feed      = operation{"Journaled events after a position, oldest first; as server-sent events with Accept text/event-stream",
 		[]string{"after: string: EPOCH:SEQ; from the beginning when absent", "latest: boolean: begin after the newest event", "entity: string: only this entity, as in job:ID",
-			"type: string: an event type, or a prefix that ends in a dot", "limit: integer: 0 to 10000", waitFor},
+			"type: string: an event type, or a prefix that ends in a dot", "limit: integer: 0 to 10000", waitFor,
+			"search: string: keep the events of the page that contain all these words, or whose job's number and name do; not for a stream"},
 		[]string{"Last-Event-ID: string: continue a stream after this position"}, nil, 200, entropy.EventPage{}}
 )
 
@@ -203,7 +204,7 @@ var operations = map[string]operation{
 	"GET /v1/waiting":                {summary: "Why jobs do not run yet, each reason once for all of them", status: 200, reply: jobs.WaitingList{}},
 	"GET /v1/session":                {summary: "Who asks, and which routes that may use", status: 200, reply: core.SessionInfo{}},
 	"POST /v1/session":               {summary: "Sign a browser in with the code of a login link, or with a token: sets a cookie", body: core.SessionRequest{}, status: 204},
-	"DELETE /v1/session":             {summary: "Sign a browser out", status: 204},
+	"DELETE /v1/session":             {summary: "Sign a browser out: its session ends, also for copies of its cookie", status: 204},
 	"POST /v1/logins":                {summary: "Make a link that signs one browser in, once, as who asks", status: 201, reply: core.LoginCode{}},
 	"GET /v1/status":                 {summary: "The control plane at a glance", status: 200, reply: entropy.Status{}},
 	"GET /metrics":                   {summary: "Metrics in the Prometheus text format", status: 200, reply: "text/plain"},
