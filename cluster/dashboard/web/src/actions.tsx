@@ -1,6 +1,6 @@
-import { useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import type { Action, ActionPage, ActionStatsList, CommandList, DeadLetter, DeadLetterPage, ExecutorList, RuleReport, SuggestionList } from "./api.gen";
-import { address, change, may, mine, Problem } from "./api";
+import { address, change, get, may, mine, Problem } from "./api";
 import { Top } from "./frame";
 import { parse } from "./json";
 import { useData } from "./live";
@@ -15,7 +15,7 @@ const over = (s: string) => ["succeeded", "failed", "canceled"].includes(s);
 export function Actions() {
   const { query } = useRoute(), view = query.get("state") ?? "", [making, make] = useState(false);
   const { data, error } = useData<ActionPage>(address("/v1/actions", { limit: 100, state: view, cursor: query.get("cursor") ?? "" }), 10_000);
-  const pending = useData<ActionPage>("/v1/actions?state=awaiting_approval&limit=50").data, waits = pending?.actions ?? [];
+  const pending = useData<ActionPage>("/v1/actions?state=awaiting_approval&limit=50").data, waits = (pending?.actions ?? []).toReversed();
   const letters = useData<DeadLetterPage>("/v1/dlq?limit=50").data, dead = letters?.letters ?? [];
   const hints = useData<SuggestionList>("/v1/entropy/suggestions?state=open&limit=20").data?.suggestions ?? [];
   const rules = useData<RuleReport>("/v1/entropy/rules", 60_000).data, executors = useData<ExecutorList>("/v1/executors").data?.executors ?? [];
@@ -29,14 +29,14 @@ export function Actions() {
       <Section title="Recent actions" aside={<div class="chips">{[["", "All"], ["requested,accepted,started,retrying", "In progress"], ["failed", "Failed"]].map(([s, t]) => <button class="chip" aria-pressed={view === s} onClick={() => go(address("/ui/actions", { state: s }), true)}>{t}</button>)}<Do route="POST /v1/actions" run={() => make(true)}>Request an action</Do></div>}>
         {!data ? (error ? <Failure error={error} /> : <Loading />) : actions.length ? <>
           <table class="desk"><thead><tr><th>State</th><th>Command</th><th>Entity</th><th>Progress</th><th>Result</th><th>Requested by</th><th class="num">When</th></tr></thead><tbody>{actions.map((a) => <Row key={a.id} a={a} />)}</tbody></table>
-          <ul class="rows cards phone">{actions.map((a) => <li><Mark of={a.state} /><b class="cut">{a.spec.command}</b><span class="soft">{hm(a.created_at)}</span><p>{list(target(a.entity_id), came(a))}</p></li>)}</ul>
+          <ul class="rows cards phone">{actions.map((a) => <li key={a.id}><Mark of={a.state} /><b class="cut">{a.spec.command}</b><span class="soft">{hm(a.created_at)}</span><p>{list(status(a), target(a.entity_id))}<br /><Outcome a={a} /></p></li>)}</ul>
           {data.next && <p class="more"><a class="btn small" href={address("/ui/actions", { state: view, cursor: data.next })}>Older actions</a></p>}
         </> : <Empty title={view ? "No actions match" : "No actions yet"} command="entropy actions commands">An action is a command for an executor. List the commands:</Empty>}
       </Section>
       {dead.length > 0 && <section id="gave-up"><header><h2>Dead letters</h2></header><ul class="rows needs">{dead.map((d) => <Letter key={d.id} d={d} />)}</ul></section>}
       {may("GET /v1/executors") && <div class="cols">
         <Section class="c7" title="Suggestions from rules">
-          <ul class="rows needs">{hints.map((s) => <li key={s.id}><Mark of="pending" /><div><h3>{s.command} for {target(s.target || s.entity)}<small>{s.rule}</small></h3><p><Bits of={s.bits} /> {Plain(s.because || s.reason || "")}</p>{s.args != null && <p class="mono wraps">{JSON.stringify(s.args)}</p>}</div><div class="btns"><Do route="POST /v1/entropy/suggestions/{id}/accept" run={() => attempt(() => change(`/v1/entropy/suggestions/${s.id}/accept`), "requested")}>Accept</Do><Do route="POST /v1/entropy/suggestions/{id}/dismiss" run={() => attempt(() => change(`/v1/entropy/suggestions/${s.id}/dismiss`), "dismissed")}>Dismiss</Do></div></li>)}</ul>
+          <ul class="rows needs">{hints.map((s) => <li key={s.id}><Mark of="pending" /><div><h3>{s.command} for {target(s.target || s.entity)}<small>{list(s.rule, s.dry_run && "dry run")}</small></h3><p><Bits of={s.bits} /> {Plain(s.because || s.reason || "")}</p>{s.args != null && <p class="mono wraps">{JSON.stringify(s.args)}</p>}</div><div class="btns"><Do route="POST /v1/entropy/suggestions/{id}/accept" run={() => attempt(() => change(`/v1/entropy/suggestions/${s.id}/accept`), "requested")}>Accept</Do><Do route="POST /v1/entropy/suggestions/{id}/dismiss" run={() => attempt(() => change(`/v1/entropy/suggestions/${s.id}/dismiss`), "dismissed")}>Dismiss</Do></div></li>)}</ul>
           {hints.length === 20 && <p class="soft">Only the newest 20 are shown. List more with <code>entropy suggestions ls</code>.</p>}
           {!hints.length && <p class="soft">{rules?.rules?.length ? `No open suggestions from ${count(rules.rules.length, "rule")}.` : "There are no rules."}</p>}
         </Section>
@@ -81,21 +81,24 @@ export function Arguments({ a }: { a: Action }) {
     <dl class="facts-list arguments">
       {a.entity_id && <><dt>Entity</dt><dd class="mono wraps">{target(a.entity_id)}</dd></>}<dt>Arguments</dt><dd class="mono wraps">{shown(args)}</dd>
       {fallback && <><dt>On failure</dt><dd class="mono wraps">{fallback.command} {shown(fallback.args)}</dd></>}{a.spec.dry_run && <><dt>Dry run</dt><dd>yes</dd></>}
+      {a.result != null && <><dt>Result</dt><dd><pre class="well preview" tabIndex={0}>{JSON.stringify(a.result, null, 1)}</pre></dd></>}
     </dl>
   );
 }
 
 export function Decision({ a }: { a: Action }) {
-  const say = (verb: string, done: string) => () => attempt(() => change(`/v1/actions/${encodeURIComponent(a.id)}/${verb}`), done), route = "POST /v1/actions/{id}/{verb}";
+  const say = (verb: string, done: string) => () => attempt(() => change(`${pathOf(a.id)}/${verb}`), done), route = "POST /v1/actions/{id}/{verb}";
   return mine(a) ? <><span class="soft">Another person must approve your request.</span><Do route={route} run={say("cancel", "canceled")}>Withdraw</Do></>
     : <><Do first route={route} run={say("approve", "approved")}>Approve</Do><Do route={route} run={say("reject", "rejected")}>Reject</Do></>;
 }
 
-/** useWhole reads an action with its arguments, which a list may leave out. */
-const useWhole = (a: Action) => useData<Action>(`/v1/actions/${encodeURIComponent(a.id)}`).data;
+const pathOf = (id: string) => `/v1/actions/${encodeURIComponent(id)}`;
+
+/** useWhole reads an action with its arguments and its result, which a list leaves out. */
+const useWhole = (id: string) => useData<Action>(pathOf(id)).data;
 
 function Request({ a }: { a: Action }) {
-  const left = ms(a.deadline) - Date.now(), all = ms(a.deadline) - ms(a.stored_at), whole = useWhole(a);
+  const left = ms(a.deadline) - Date.now(), all = ms(a.deadline) - ms(a.stored_at), whole = useWhole(a.id);
   return (
     <section class="ask" aria-label={`${a.spec.command} awaits approval, ${a.id}`}>
       <div><h2><Mark of="approve" />{a.spec.command}</h2>
@@ -105,16 +108,35 @@ function Request({ a }: { a: Action }) {
   );
 }
 
-function Details({ a }: { a: Action }) {
-  const whole = useWhole(a);
+function Details({ id }: { id: string }) {
+  const whole = useWhole(id);
   return whole ? <Arguments a={whole} /> : null;
 }
 
 const came = (a: Action) => {
   const t = a.attempts?.at(-1), took = a.finished_at ? (a.started_at ? `took ${span(ms(a.finished_at) - ms(a.started_at))}` : `ended after ${span(ms(a.finished_at) - ms(a.created_at))}`) : "";
   if (a.state === "retrying") return list(t?.error, a.retry_at && `next attempt at ${hm(a.retry_at)}`);
-  return list(readable(a.message || a.reason), took);
+  return list(readable(a.message), took);
 };
+
+const status = (a: Action) => list((a.status ?? a.state).replaceAll("_", " "), a.state === "retrying" && `${a.attempts?.at(-1)?.attempt ?? 1} of ${a.spec.retry?.max ?? 1}`);
+const shownResult = 120; // characters
+
+/** Outcome shows the data that an action returned, or else how it went. A result never changes, so it is read once, when it comes into view. */
+function Outcome({ a }: { a: Action }) {
+  const ref = useRef<HTMLSpanElement>(null), [result, set] = useState("");
+  useEffect(() => {
+    if (a.state !== "succeeded") return;
+    const watch = new IntersectionObserver((all) => {
+      if (!all.some((e) => e.isIntersecting)) return;
+      watch.disconnect();
+      get<Action>(pathOf(a.id)).then((whole) => set(whole.result == null ? "" : JSON.stringify(whole.result)), () => {}); // the row's details read it again
+    });
+    watch.observe(ref.current!);
+    return () => watch.disconnect();
+  }, [a.state]);
+  return <span ref={ref} class={result ? "mono wraps" : ""}>{result.length > shownResult ? `${result.slice(0, shownResult)}…` : result || came(a)}</span>;
+}
 
 function Way({ a }: { a: Action }) {
   const at = { awaiting_approval: 0, requested: 0, accepted: 1, started: 2, retrying: 1 }[a.state] ?? 3, c = { started: "live", retrying: "heal", failed: "need", awaiting_approval: "need" }[a.state] ?? "";
@@ -124,15 +146,16 @@ function Way({ a }: { a: Action }) {
 function Row({ a }: { a: Action }) {
   const [open, set] = useState(false);
   return <>
-    <tr data-id={a.id} onClick={() => set(!open)}><td><State of={a.state} word={a.state === "retrying" ? `retrying, ${a.attempts?.length ?? 1} of ${a.spec.retry?.max ?? 1}` : undefined} /></td><td><button class="link" aria-expanded={open}><b>{a.spec.command}</b></button></td><td class="cut">{target(a.entity_id)}</td><td><Way a={a} /></td><td class="soft">{came(a)}</td><td class="soft" title={a.principal}>{caller(a.principal)}</td><td class="num soft">{hm(a.created_at)}</td></tr>
-    {open && <tr class="open"><td colSpan={7}><Details a={a} /><dl class="facts-list"><dt>ID</dt><dd class="mono">{a.id}</dd>{(a.attempts ?? []).map((t) => <><dt>Attempt {t.attempt}</dt><dd>{list(t.executor || "not accepted by an executor", t.outcome, t.error, t.duration_ms && span(t.duration_ms))}</dd></>)}{a.approver && <><dt>Decided by</dt><dd title={a.approver}>{caller(a.approver)}</dd></>}</dl>
-      {!over(a.state) && <Do small route="POST /v1/actions/{id}/{verb}" run={() => attempt(() => change(`/v1/actions/${a.id}/cancel`), "canceled")}>Cancel</Do>}</td></tr>}
+    <tr data-id={a.id} onClick={() => set(!open)}><td><State of={a.state} word={status(a)} /></td><td><button class="link" aria-expanded={open}><b>{a.spec.command}</b></button></td><td class="cut">{target(a.entity_id)}</td><td><Way a={a} /></td><td class="soft"><Outcome a={a} /></td><td class="soft" title={a.principal}>{caller(a.principal)}</td><td class="num soft">{hm(a.created_at)}</td></tr>
+    {open && <tr class="open"><td colSpan={7}><Details id={a.id} /><dl class="facts-list"><dt>ID</dt><dd class="mono">{a.id}</dd>{(a.attempts ?? []).map((t) => <><dt>Attempt {t.attempt}</dt><dd>{list(t.executor || "not accepted by an executor", t.outcome, t.error, t.duration_ms && span(t.duration_ms))}</dd></>)}{a.approver && <><dt>Decided by</dt><dd title={a.approver}>{caller(a.approver)}</dd></>}</dl>
+      {!over(a.state) && <Do small route="POST /v1/actions/{id}/{verb}" run={() => attempt(() => change(`${pathOf(a.id)}/cancel`), "canceled")}>Cancel</Do>}</td></tr>}
   </>;
 }
 
 function Letter({ d }: { d: DeadLetter }) {
   const drop = async () => (await ask(`Drop ${d.command || "this message"}?`, "It cannot be replayed afterwards.", "Drop it")) && attempt(() => change(`/v1/dlq/${d.id}/drop`), "dropped");
-  return <li><Mark of="failed" /><div><h3>{d.command || "A message that could not be read"}<small>{list(target(d.entity_id ?? ""), ago(d.at))}</small></h3><p>{Plain(d.message || d.reason)}{d.size ? `, ${size(d.size)}` : ""}</p></div><div class="btns"><Do route="POST /v1/dlq/{id}/replay" run={() => attempt(() => change(`/v1/dlq/${d.id}/replay`), "replayed")}>Replay</Do><Do route="POST /v1/dlq/{id}/drop" run={drop}>Drop</Do></div></li>;
+  return <li><Mark of="failed" /><div><h3>{d.command || "A message that could not be read"}<small>{list(target(d.entity_id ?? ""), ago(d.at))}</small></h3><p>{Plain(d.message || d.reason)}{d.size ? `, ${size(d.size)}` : ""}</p>
+    {d.action_id ? <Details id={d.action_id} /> : d.raw && <pre class="well preview" tabIndex={0}>{new TextDecoder().decode(Uint8Array.from(atob(d.raw), (c) => c.charCodeAt(0)))}</pre>}</div><div class="btns"><Do route="POST /v1/dlq/{id}/replay" run={() => attempt(() => change(`/v1/dlq/${d.id}/replay`), "replayed")}>Replay</Do><Do route="POST /v1/dlq/{id}/drop" run={drop}>Drop</Do></div></li>;
 }
 
 function parseArguments(args: string): unknown {
@@ -145,12 +168,12 @@ function parseArguments(args: string): unknown {
 
 function Make({ close }: { close: () => void }) {
   const commands = useData<CommandList>("/v1/commands").data?.commands ?? [], [command, setCommand] = useState(""), [on, setOn] = useState(""), [args, setArgs] = useState("{}");
-  const chosen = commands.find((c) => c.name === command);
+  const chosen = commands.find((c) => c.name === command), [dry, setDry] = useState(false);
   const send = async (e: Event) => {
     e.preventDefault();
     const done = await attempt(async () => {
-      const attrs = { command, args: parseArguments(args) };
-      return change("/v1/actions", { event_type: "action.requested", entity_id: on.trim() || "fabric:console", attrs, schema: 1, source: { system: "console" } });
+      const attrs = { command, args: parseArguments(args), ...(dry && { dry_run: true }) };
+      return change("/v1/actions", { event_type: "action.requested", entity_id: on.trim() || undefined, attrs, schema: 1, source: { system: "console" } });
     }, "requested");
     if (done) close();
   };
@@ -160,6 +183,7 @@ function Make({ close }: { close: () => void }) {
       {chosen?.description && <p class="soft">{chosen.description}</p>}
       <label>Entity (optional)<input value={on} placeholder="as in job:ID or worker:lab-3" onInput={(e) => setOn(e.currentTarget.value)} /></label>
       <label>Arguments<textarea class="mono" rows={4} value={args} onInput={(e) => setArgs(e.currentTarget.value)} /></label>
+      <label class="check"><input type="checkbox" checked={dry} onChange={(e) => setDry(e.currentTarget.checked)} /> Dry run: only report what it would do</label>
       {chosen?.args != null && <details><summary>Schema of the arguments</summary><pre class="well preview">{JSON.stringify(chosen.args, null, 1)}</pre></details>}
       <div class="btns"><button class="btn first change">Request it</button><button type="button" class="btn" onClick={close}>Close</button></div></form></Dialog>
   );

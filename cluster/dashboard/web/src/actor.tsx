@@ -3,21 +3,33 @@ import type { ActorView, Job, MessageView } from "./api.gen";
 import { change, job } from "./api";
 import { runnerOf } from "./jobfacts";
 import { useData } from "./live";
-import { attempt, Do, Section } from "./parts";
+import { ask, attempt, Do, Section } from "./parts";
 import { hm, number } from "./words";
 
 const shownBody = 300; // characters
 
+const useView = (j: Job) => useData<ActorView>(j.spec.actor && !runnerOf(j) && !j.array && !j.files_deleted_at ? job(j.id, "/actor") : null, 10_000).data;
+
+const bodyOf = (m?: MessageView) => {
+  const body = JSON.stringify(m?.body ?? null);
+  return body.length > shownBody ? body.slice(0, shownBody) + "…" : body;
+};
+
+/** Skip is the button that rejects the message on which a held actor fails. */
+export function Skip({ j }: { j: Job }) {
+  const v = useView(j), n = v?.suspect, m = v?.messages?.find((x) => x.number === n);
+  const text = <>The actor will never handle {m ? <code class="mono wraps">{bodyOf(m)}</code> : "it"}. If the error has another cause, fix that and retry instead.</>;
+  const skip = async () => (await ask(`Skip message ${n}?`, text, "Skip it")) && attempt(() => change(job(j.id, `/messages/${n}/skip`)), "message skipped");
+  return n ? <Do route="POST /v1/jobs/{id}/messages/{number}/skip" run={skip}>Skip message {n}</Do> : null;
+}
+
 export function Actor({ j }: { j: Job }) {
-  const v = useData<ActorView>(j.spec.actor && !runnerOf(j) && !j.array && !j.files_deleted_at ? job(j.id, "/actor") : null, 10_000).data;
+  const v = useView(j);
   if (!v) return null;
-  const suspect = j.actor?.held_since ? j.actor.handling ?? v.messages?.[0]?.number : undefined;
-  const skip = () => confirm(`Reject message ${String(suspect)}? The actor will never handle it.`) &&
-    attempt(() => change(job(j.id, `/messages/${String(suspect)}/skip`), {}), "message skipped");
   return <>
     {v.last_error && <Section title="Last error">
       <pre class="well preview" tabIndex={0}>{v.last_error}</pre>
-      {suspect && <div class="btns"><Do route="POST /v1/jobs/{id}/messages/{number}/skip" run={skip}>Skip message {suspect}</Do></div>}
+      <div class="btns"><Skip j={j} /></div>
     </Section>}
     {v.state !== undefined && <Section title="Saved state"><pre class="well preview" tabIndex={0}>{JSON.stringify(v.state, null, 1)}</pre></Section>}
     <Messages title="Waiting messages" list={v.messages} total={v.waiting} />
@@ -37,12 +49,11 @@ function Messages({ title, list, total = 0 }: { title: string; list?: MessageVie
 }
 
 function Message({ m }: { m: MessageView }) {
-  const body = JSON.stringify(m.body ?? null);
   return (
     <li class="two">
       <span>{m.number ? `Message ${m.number}` : m.timer ?? "Delayed message"}{m.reason && `: ${m.reason}`}</span>
       <span class="soft">{hm(m.at)}</span>
-      <p class="mono wraps whole">{body.length > shownBody ? body.slice(0, shownBody) + "…" : body}</p>
+      <p class="mono wraps whole">{bodyOf(m)}</p>
     </li>
   );
 }

@@ -4,18 +4,19 @@ import { address, change, may, who } from "./api";
 import { Top } from "./frame";
 import { openStates } from "./jobfacts";
 import { useData } from "./live";
+import { useNeeds } from "./needs";
 import { ask, attempt, Command, Do, Empty, Failure, Guard, Loading, Section, State } from "./parts";
-import { jobsPage } from "./route";
+import { jobPage, jobsPage } from "./route";
 import { ago, caller, count, duration, hm, list, number, Plain, size, span } from "./words";
 
 export function Fabric() {
-  const { data: s, error } = useData<Status>("/v1/status", 10_000), members = useData<MemberList>("/v1/members", 15_000).data?.members ?? [];
+  const { data: s, error } = useData<Status>("/v1/status", 10_000), members = useData<MemberList>("/v1/members", 15_000).data?.members ?? [], { concerns } = useNeeds();
   if (!s) return <><Top title="Cluster" />{error ? <Failure error={error} /> : <Loading />}</>;
   const alarms = s.alarms ?? [], rates = s.rates ?? {};
   return (
     <>
       <Top title={alarms.length ? `The control plane has ${count(alarms.length, "alarm")}` : "The control plane is healthy"}>Version {s.version}, up for {span(Date.now() - +new Date(s.started_at))}, since {hm(s.started_at)}.</Top>
-      {alarms.length > 0 && <ul class="rows alarms">{alarms.map((a) => <li class="need">{Plain(a)}</li>)}</ul>}
+      {alarms.length > 0 && <ul class="rows alarms">{concerns.filter((c) => c.kind === "alarm").map((c) => <li class="need" key={c.key}>{Plain(c.title)} {c.job && <a class="in-text" href={jobPage(c.job.id)}>See its job</a>}</li>)}</ul>}
       <div class="cols">
         <Section class="c6" title="Throughput"><table><thead><tr><th>Jobs</th><th class="num">Last minute</th><th class="num">5 minutes</th><th class="num">Hour</th></tr></thead><tbody>{(["submitted", "succeeded", "failed", "lost"] as const).map((k) => <tr><td>{k}</td>{["1m", "5m", "1h"].map((w) => <td class="num">{number(rates[w]?.[k] ?? 0)}</td>)}</tr>)}</tbody></table></Section>
         <Section class="c6" title="Storage and bus"><table><tbody>
@@ -57,7 +58,7 @@ function Queues({ status }: { status: Status }) {
   const set = (name: string, paused: boolean) => () => attempt(() => change("/v1/policy", { policy: { ...p, queues: { ...p.queues, [name]: { ...p.queues?.[name], paused } } } }, "PUT"), paused ? "paused" : "resumed");
   return (
     <Section title="Queues and tenants" aside={<span class="soft">{count(status.jobs?.pending ?? 0, "job is", "jobs are")} pending in the cluster</span>}><table><thead><tr><th>Queue</th><th>State</th><th>Running limit</th><th><span class="sr">Change</span></th></tr></thead>
-      <tbody>{Object.entries(queues).map(([n, q]) => <tr><td><a href={`/ui/jobs?queue=${encodeURIComponent(n)}`}>{n}</a></td><td>{q?.paused ? <State of="held" word={`paused${q.reason ? `: ${q.reason}` : ""}`} /> : <State of="running" word="open" />}</td><td>{q?.max_running || "none"}</td><td><div class="btns end"><Do small route="PUT /v1/policy" run={set(n, !q?.paused)}>{q?.paused ? "Resume" : "Pause"}</Do></div></td></tr>)}</tbody></table>
+      <tbody>{Object.entries(queues).map(([n, q]) => <tr key={n}><td><a href={`/ui/jobs?queue=${encodeURIComponent(n)}`}>{n}</a></td><td>{q?.paused ? <State of="held" word={`paused${q.reason ? `: ${q.reason}` : ""}`} /> : <State of="running" word="open" />}</td><td>{q?.max_running || "none"}</td><td><div class="btns end"><Do small route="PUT /v1/policy" run={set(n, !q?.paused)}>{q?.paused ? "Resume" : "Pause"}</Do></div></td></tr>)}</tbody></table>
       {open?.next && <p class="soft">A queue without settings is listed only if one of the newest 1,000 unfinished jobs is in it.</p>}
       {tenants.length > 0 && <table class="more"><thead><tr><th>Tenant</th><th class="num">Running</th><th class="num">Queued</th><th class="num">Weight</th></tr></thead>
         <tbody>{tenants.map((t) => <tr key={t.name}><td class="wraps"><a href={jobsPage({ tenant: t.name })}>{t.name}</a></td><td class="num">{number(t.use.running)}</td><td class="num">{number(t.use.queued)}</td><td class="num">{t.weight || 1}</td></tr>)}</tbody></table>}

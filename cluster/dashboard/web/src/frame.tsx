@@ -3,12 +3,13 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { JobPage, ScheduleList, Status, WorkerList } from "./api.gen";
-import { address, may, who } from "./api";
+import { address, change, may, who } from "./api";
 import { cancel, ended, stateOf, title, useMember } from "./jobfacts";
 import { tryNow, useData, usePulse } from "./live";
 import { nameOf } from "./names";
 import { useNeeds } from "./needs";
-import { Ask, Dialog, Guard, Mark, Message } from "./parts";
+import { Ask, attempt, Dialog, Guard, Mark, Message } from "./parts";
+import { postponed } from "./pointer";
 import { go, jobPage, useRoute, workerPage } from "./route";
 import { useSubmit } from "./submit";
 import { hour, number, span, zone } from "./words";
@@ -35,7 +36,7 @@ theme.set(new URLSearchParams(location.search).get("theme") ?? localStorage.getI
 dark.addEventListener("change", () => localStorage.getItem("theme") ?? theme.set(dark.matches ? "dark" : "light", false));
 
 export function Frame({ children }: { children: ComponentChildren }) {
-  const { page } = useRoute();
+  const { page } = useRoute(), [menu, showMenu] = useState(false);
   const status = useData<Status>("/v1/status").data;
   const needs = useNeeds();
   const jobs = status?.jobs ?? {}, open = ["scheduled", "pending", "assigned", "running", "lost", "retrying"].reduce((n, s) => n + (jobs[s] ?? 0), 0);
@@ -44,34 +45,46 @@ export function Frame({ children }: { children: ComponentChildren }) {
     "": needs.total ? number(needs.total) : "",
     jobs: open ? number(open) : "",
     workers: all ? ((workers.alive ?? 0) === all ? String(all) : `${workers.alive ?? 0} of ${all}`) : "",
-    anomalies: String(needs.anomalies.filter((d) => d.open).length || ""),
+    anomalies: String(needs.anomalies.filter((d) => d.open && !d.muted).length || ""),
     actions: String(needs.concerns.filter((c) => c.kind === "approval").length || ""),
   };
   const link = (p: PageInfo) => ({ href: href(p), "aria-current": page === p.id ? ("page" as const) : undefined });
+  const rail = <>
+    <nav aria-label="Pages">{pages.filter(offered).map((p) => (p ? <a key={p.id} {...link(p)}>{p.title}<span>{counts[p.id]}</span></a> : <hr />))}</nav>
+    <Guard><Pulse /></Guard>
+  </>;
   return (
     <>
       <a class="skip" href="#main" onClick={(e) => { e.preventDefault(); document.getElementById("main")?.focus(); }}>Skip to content</a>
       <aside class="rail">
         <a class="brand" href="/"><svg width="26" height="20" viewBox="0 0 26 20" aria-hidden="true" fill="none" stroke-width="2.6"><path d="M0 3h26" stroke="var(--thread)" /><path d="M0 10h8c6 0 5 7 10 7h8" stroke="var(--live)" /><path d="M0 17h10M16 10h10" stroke="var(--thread)" /></svg>Entropy</a>
-        <nav aria-label="Pages">{pages.filter(offered).map((p) => (p ? <a key={p.id} {...link(p)}>{p.title}<span>{counts[p.id]}</span></a> : <hr />))}</nav>
-        <Guard><Pulse /></Guard>
+        {rail}
       </aside>
       <main class="sheet" id="main" tabIndex={-1}><Offline />{children}</main>
-      <nav class="bottom" aria-label="Pages, short">{pages.filter((p) => p && offered(p)).slice(0, 5).map((p) => <a key={p!.id} {...link(p!)}><b>{counts[p!.id]?.replace(" of ", "/") || "·"}</b>{p!.title}</a>)}</nav>
+      <nav class="bottom" aria-label="Pages, short">{pages.filter((p) => p && offered(p)).slice(0, 4).map((p) => <a key={p!.id} {...link(p!)}><b>{counts[p!.id]?.replace(" of ", "/") || "·"}</b>{p!.title}</a>)}
+        <button aria-haspopup="dialog" onClick={() => showMenu(true)}><b aria-hidden="true">☰</b>Menu</button></nav>
+      {menu && <Dialog label="Menu" close={() => showMenu(false)}><div class="menu" onClick={(e) => (e.target as Element).closest("a") && showMenu(false)}>{rail}</div></Dialog>}
       <Keys /><Ask /><Message />
     </>
   );
 }
+
+/** signOut ends the session on the control plane. The reload leaves none of its data in the tab. */
+const signOut = () => attempt(async () => {
+  await change("/v1/session", {}, "DELETE");
+  location.reload();
+});
 
 function Pulse() {
   const p = usePulse(20_000), [, draw] = useState(0);
   const other = theme.get() === "dark" ? "light" : "dark";
   return (
     <div class="pulse">
-      <b>{p.on ? <svg width="8" height="8" viewBox="0 0 8 8" aria-hidden="true"><circle class="alive" cx="4" cy="4" r="3" fill="var(--live)" /><circle cx="4" cy="4" r="3" fill="var(--live)" /></svg> : <Mark of="away" />}{p.on ? "Live" : "Not connected"}</b>
+      <b>{p.on ? <svg width="8" height="8" viewBox="0 0 8 8" aria-hidden="true"><circle class="alive" cx="4" cy="4" r="3" fill="var(--live)" /><circle cx="4" cy="4" r="3" fill="var(--live)" /></svg> : <Mark of="away" />}{!p.on ? "Not connected" : postponed.size ? "Paused under the pointer" : "Live"}</b>
       {hour(Date.now())}, {zone}<br />
       {who()?.level ? `${who()!.name}, ${who()!.level}` : who()?.role}<br />
-      <button class="btn small" onClick={() => { theme.set(other); draw((n) => n + 1); }}>{other === "dark" ? "Dark" : "Light"}</button>
+      <button class="btn small" onClick={() => { theme.set(other); draw((n) => n + 1); }}>{other === "dark" ? "Dark" : "Light"}</button>{" "}
+      <button class="btn small" onClick={signOut}>Sign out</button>
     </div>
   );
 }

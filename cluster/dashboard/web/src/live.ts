@@ -3,6 +3,7 @@
 import { useEffect, useReducer, useRef } from "preact/hooks";
 import type { EventPage } from "./api.gen";
 import { get, Problem, reads, unreachable } from "./api";
+import { displaces, postponed } from "./pointer";
 
 const settle = 2000; // between two looks of a busy fabric, in ms
 const waits = [1, 2, 4, 8, 15]; // seconds before the next try
@@ -104,8 +105,8 @@ export interface Data<T> {
 
 /** Source is one question, shared by all parts of a page that ask it. */
 class Source {
-  data?: unknown;
-  error?: Problem;
+  shown?: Data<unknown>;
+  private latest?: Data<unknown>;
   readonly users = new Set<() => void>();
   private busy = false;
   private wanted = false;
@@ -121,22 +122,33 @@ class Source {
     this.busy = true;
     this.asked = Date.now();
     try {
-      this.data = await get(this.path, this.stop.signal);
-      this.error = undefined;
+      this.latest = { data: await get(this.path, this.stop.signal) };
     } catch (e) {
       if (this.stop.signal.aborted) return;
       if (!(e instanceof Problem)) throw e;
-      this.error = e;
+      this.latest = { error: e, data: unreachable(e) ? this.latest?.data : undefined };
       if (e.status === 401) signOut();
-      if (!unreachable(e)) this.data = undefined;
     }
     this.busy = false;
     this.cost = Date.now() - this.asked;
-    tell(this.users);
+    void this.show();
     if (this.wanted) {
       this.wanted = false;
       this.follow();
     }
+  };
+
+  /** show draws the latest answer, unless that would move a button from under the pointer. */
+  private show = async () => {
+    const before = this.shown, waited = postponed.delete(this.show), draw = (it?: Data<unknown>) => {
+      this.shown = it;
+      tell(this.users);
+    };
+    if ((await displaces(() => draw(this.latest))) && before) {
+      draw(before);
+      postponed.add(this.show);
+    }
+    if (waited !== postponed.has(this.show)) tell(watchers);
   };
 
   /** follow reloads after a change. An expensive request waits, so that it takes at most a fifth of the server's time. */
@@ -179,6 +191,6 @@ export function useData<T>(wanted: string | null, every = 30_000, keep = false):
   }, [path]);
   const s = path ? sources.get(path) : undefined;
   if (!path) return wanted ? hidden : {};
-  if (s?.data !== undefined || s?.error) return (last.current = { data: s.data as T | undefined, error: s.error });
+  if (s?.shown) return (last.current = s.shown as Data<T>);
   return keep && last.current ? { data: last.current.data, stale: true } : {};
 }

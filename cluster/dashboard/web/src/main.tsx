@@ -62,8 +62,13 @@ function SignIn({ why }: { why?: string }) {
   );
 }
 
+const loginCode = () => location.hash.match(/^#login=([\w-]+)$/)?.[1];
+
+// A link that differs from the tab's address only after the # does not load the page.
+addEventListener("hashchange", () => loginCode() && location.reload());
+
 async function start() {
-  const code = location.hash.match(/^#login=([\w-]+)$/)?.[1], root = document.body;
+  const code = loginCode(), root = document.body;
   let why = "";
   if (code) {
     go(location.pathname + location.search, true); // the code is used up: nobody should copy it

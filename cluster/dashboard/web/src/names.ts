@@ -48,7 +48,7 @@ const generated = /(?<=^|[ (])([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|actor
 export const withNames = (text: string) => text.replace(generated, (whole: string, id: string, index = "", _, at: number) => {
   const before = text.slice(0, at), j = /\b(action|assignment|event) $/.test(before) ? undefined : lookUp(id);
   if (!j?.number) return whole;
-  const number = `${j.number}${index}`, verb = before.match(/\bentropy ([a-z]+)( [a-z-]+)* $/)?.[1];
+  const number = `${j.number}${index}`, verb = before.match(/\bentropy ([a-z]+)( [a-z-]+( \d+)?)* $/)?.[1];
   if (verb) return /^(explain|job|logs|artifacts|fetch)$/.test(verb) ? number : `'#${number}'`;
   if (/\bmember $/.test(before)) return number;
   return `${/\b(job|array) $/i.test(before) ? "" : "job "}${number}${j.name ? ` (${j.name})` : ""}`;

@@ -5,7 +5,7 @@ import { may, ownOnly } from "./api";
 import { jobPage } from "./route";
 import { useWidth } from "./parts";
 import { cutOff, rebooted } from "./reasons";
-import { count, date, hour, hm, ms, span } from "./words";
+import { count, date, duration, hour, hm, list, ms, span } from "./words";
 
 const maxLanes = 40; // in all; above, a host is one band
 
@@ -25,21 +25,24 @@ function tears(h: History): Tear[] {
 
 export interface Story { at: number; host: string; title: string; text: string; weight: number }
 
+/** fateOf says what became of the jobs of an absent worker. */
+export function fateOf({ kept = 0, restarted = 0, lost = 0, delay, to }: Absence) {
+  const all = kept + restarted + lost, whose = ownOnly() ? " of your tenant" : "";
+  const fates = ([[kept, "kept running"], [restarted, `restarted within ${span(Math.max(1000, duration(delay)))}`], [lost, to ? "did not survive" : "did not restart yet"]] as const).filter(([n]) => n);
+  if (!all) return `It had no jobs${whose}.`;
+  if (fates.length > 1) return `It had ${all} jobs${whose}: ${list(...fates.map((f) => f.join(" ")))}.`;
+  return `${ownOnly() ? "Your tenant's" : "Its"} ${all === 1 ? "job" : `${all} jobs`} ${fates[0]![1]}.`;
+}
+
 /** stories are what happened to the fabric itself, the newest last, at most three. */
 export function stories(h: History): Story[] {
-  const now = ms(h.to), torn = tears(h), all: Story[] = [], whose = ownOnly() ? " of your tenant" : "";
+  const now = ms(h.to), all: Story[] = [];
   for (const w of h.workers ?? [])
     for (const a of w.away ?? []) {
-      const from = ms(a.from), to = end(a, now);
-      if (a.reason === "left" || to - from < 5000) continue;
-      const lost = (w.stints ?? []).filter((s) => s.end === "lost" && Math.abs(ms(s.to) - from) < 90_000);
-      const again = torn.filter((t) => t.from.host === w.id && lost.some((s) => s.id === t.from.id));
-      const longest = Math.max(0, ...again.map((t) => ms(t.to.from) - ms(t.from.to)));
-      let text = lost.length === 0 ? `It had no jobs${whose}. ` : again.length === lost.length
-        ? `${ownOnly() ? "Your tenant's" : "Its"} ${lost.length === 1 ? "job" : `${lost.length} jobs`} restarted within ${span(Math.max(1000, longest))}. `
-        : `It had ${count(lost.length, "job")}${whose}; ${again.length} restarted${again.length ? ` within ${span(Math.max(1000, longest))}` : ""}. `;
-      text += a.to ? `It came back at ${hour(a.to)}${rebooted(a.reason) ? ", after a reboot." : "."}` : "It is still away.";
-      all.push({ at: from, host: w.id, title: cutOff(a.reason) ? `${w.id} was cut off` : `${w.id} was lost`, text, weight: lost.length * 10 + (a.to ? 1 : 5) });
+      const from = ms(a.from), hit = (a.restarted ?? 0) + (a.lost ?? 0);
+      if (a.reason === "left" || (end(a, now) - from < 5000 && !hit && !a.kept)) continue;
+      const text = `${fateOf(a)} ${a.to ? `It came back at ${hour(a.to)}${rebooted(a.reason) ? ", after a reboot." : "."}` : "It is still away."}`;
+      all.push({ at: from, host: w.id, title: cutOff(a.reason) ? `${w.id} was cut off` : `${w.id} was lost`, text, weight: hit * 10 + (a.kept ?? 0) + (a.to ? 1 : 5) });
     }
   for (const a of h.control ?? []) {
     const away = end(a, now) - ms(a.from);

@@ -2,9 +2,10 @@ import { useState } from "preact/hooks";
 import type { Action, Concern, DeviationGroup, EntropyStatus, History, Job, JobPage, Status, WaitingList } from "./api.gen";
 import { change, job, may, ownOnly } from "./api";
 import { Arguments, Decision } from "./actions";
+import { Skip } from "./actor";
 import { changesOf } from "./changes";
 import { Top } from "./frame";
-import { cancel, ended, hasStarted } from "./jobfacts";
+import { cancel, ended, hasStarted, runnerOf } from "./jobfacts";
 import { useData } from "./live";
 import { fileOf, nameOf, refOf, withNames } from "./names";
 import { useNeeds } from "./needs";
@@ -12,6 +13,7 @@ import { Night, since, stories } from "./night";
 import { attempt, Bits, Do, Empty, Failure, Guard, Loading, Mark, Section } from "./parts";
 import { anomalyPage, jobPage, jobsPage, workerPage } from "./route";
 import { useSubmit } from "./submit";
+import { Others } from "./surprise";
 import { ago, count, hour, list, ms, number, Plain, size, span, Spelled } from "./words";
 
 const folded = 8; // concerns that are shown before "Show all"
@@ -55,7 +57,7 @@ function Timeline({ odd }: { odd: DeviationGroup[] }) {
 
 function Anomalies({ groups }: { groups: DeviationGroup[] }) {
   if (!groups.length) return <p class="soft">None detected.</p>;
-  return <ul class="rows">{groups.slice(0, 5).map((d) => <li class="two" key={d.id}><a class="cut" href={anomalyPage(d.entity_id, d.step, d.id)}>{d.entity_id}, {d.step}</a><Bits of={d.bits} /><p class="soft whole">{Plain(d.why?.[0] ?? d.channel)}{!d.open && " (ended)"}</p></li>)}</ul>;
+  return <ul class="rows">{groups.slice(0, 5).map((d) => <li class="two" key={d.id}><a class="cut" href={anomalyPage(d.entity_id, d.step, d.id)}>{d.entity_id}, {d.step}</a><Bits of={d.bits} /><p class="soft whole">{Plain(d.why?.[0] ?? d.channel)}{d.muted ? " (muted)" : !d.open && " (ended)"}</p><Others of={d} /></li>)}</ul>;
 }
 
 function Results() {
@@ -88,7 +90,7 @@ function Item({ c }: { c: Concern }) {
   const detail = advice || c.detail || (j && !j.array && (j.message || j.reason)), mine = ownOnly();
   return <>
     <Mark of={marks[c.kind] ?? "failed"} />
-    <div class="wraps"><h3>{j ? withNames(title) : Plain(title)}<small>{list(j && !mine && j.tenant !== "default" && j.tenant, c.at && ago(c.at))}</small></h3>{detail && <p>{Plain(detail)}</p>}{action && <Arguments a={action} />}</div>
+    <div class="wraps"><h3>{j && c.kind !== "alarm" ? withNames(title) : Plain(title)}<small>{list(j && !mine && j.tenant !== "default" && j.tenant, c.at && ago(c.at))}</small></h3>{detail && <p>{Plain(detail)}</p>}{action && <Arguments a={action} />}</div>
     <div class="btns">
       {action ? <Decision a={action} /> : <Remedy c={c} />}
       {c.dismissible && <Do plain route="POST /v1/attention/dismiss" title="Hide it for all users until it happens again" run={() => attempt(() => change("/v1/attention/dismiss", { key: c.key, at: c.at }), "dismissed")}>Dismiss</Do>}
@@ -103,6 +105,7 @@ function Remedy({ c }: { c: Concern }) {
     const retry = ended(j.state) && (j.array || single) && <Do route="POST /v1/jobs/{id}/retry" run={() => attempt(() => change(job(j.id, "/retry")), "retried")}>Retry</Do>;
     return <>{retry}{j.array ? link(jobPage(j.id), "See the causes") : single ? link(jobPage(j.id), hasStarted(j) ? "Read the log" : "See the job") : link(jobsPage({ state: "failed", tenant: j.tenant, since: "24h", ...(j.name && { name: j.name }) }), "List them")}</>;
   }
+  if (j && c.kind === "alarm") return <><Skip j={j} />{link(jobPage(j.id), runnerOf(j) ? "See the runner" : "See the actor")}</>;
   if (j && c.kind === "never" && single) return <>{may("POST /v1/jobs") && <button class="btn change" onClick={() => submit.open(j.spec, j.id)}>Change it</button>}<Do route="POST /v1/jobs/{id}/cancel" run={() => cancel(j)}>Cancel it</Do></>;
   if (j) return link(jobPage(j.id), single ? "See the job" : "See an example");
   if (c.worker && c.device) return <Do route="POST /v1/workers/{name}/{mode}" run={() => attempt(() => change(`/v1/workers/${encodeURIComponent(c.worker ?? "")}/resume`, { device: c.device }), "resumed")}>Resume it</Do>;

@@ -5,6 +5,7 @@ import { Top } from "./frame";
 import { lasted } from "./jobfacts";
 import { useData } from "./live";
 import { useNeeds } from "./needs";
+import { Mute, Mutes } from "./mutes";
 import { attempt, Bits, Do, Empty, Failure, Guard, Loading, Section, State, step, usePhone, useWidth } from "./parts";
 import { aboutAnomalies } from "./reasons";
 import { anomalyPage, go, jobPage, jobsPage, useRoute } from "./route";
@@ -23,7 +24,7 @@ function heat(all: Deviation[], from: number, n: number): Row[] {
     const key = `${d.entity_id} ${d.step}`, row = rows.get(key) ?? { entity: d.entity_id, step: d.step, cells: Array(n).fill(0), most: 0 };
     rows.set(key, row);
     row.most = Math.max(row.most, d.bits);
-    const a = Math.max(0, Math.floor((ms(d.window?.from || d.at) - from) / cell)), b = Math.min(n - 1, Math.floor(((d.open ? Date.now() : ms(d.ended_at || d.at)) - from) / cell));
+    const a = Math.max(0, Math.floor((ms(d.window?.from || d.at) - from) / cell)), b = Math.min(n - 1, Math.floor(((d.open && !d.historical ? Date.now() : ms(d.ended_at || d.at)) - from) / cell));
     for (let i = a; i <= b; i++) row.cells[i] = Math.max(row.cells[i]!, d.bits);
   }
   return [...rows.values()].filter((r) => r.cells.some(Boolean)).sort((a, b) => b.most - a.most).slice(0, 12);
@@ -34,7 +35,7 @@ export function Surprise() {
   const [since] = useState(() => Math.floor((Date.now() - 23 * cell) / cell) * cell);
   // bounded selects the alarms, as entropy surprise does
   const all = useData<DeviationList>(status.data ? "/v1/entropy/deviations?bounded=true&recent=true&limit=1000" : null, 60_000).data?.deviations ?? [];
-  const open = groups.filter((d) => d.open).length, rows = heat(all, since, 24), first = groups[0], entity = query.get("entity") ?? first?.entity_id, one = query.get("step") ?? first?.step;
+  const open = groups.filter((d) => d.open && !d.muted).length, rows = heat(all, since, 24), first = groups[0], entity = query.get("entity") ?? first?.entity_id, one = query.get("step") ?? first?.step;
   if (status.error && !status.data) return <><Top title="Anomalies" /><Failure error={status.error} title="Anomalies are not available" /></>;
   if (!status.data || !needs.ready) return <><Top title="Anomalies" />{needs.error ? <Failure error={needs.error} /> : <Loading />}</>;
   const skip = phone ? 12 : 0, columns = [...Array(24).keys()].slice(skip), h = status.data.health, kinds = status.data.kinds?.map((k) => k.kind) ?? [], of = query.get("kind") ?? kinds.find((k) => entity?.startsWith(`${k}:`)) ?? kinds.find((k) => k === "jobs") ?? kinds[0];
@@ -44,9 +45,10 @@ export function Surprise() {
       <Top title={unknown ? "Anomalies" : open ? `${Spelled(open)} open ${open === 1 ? "anomaly" : "anomalies"}` : "No open anomalies"}>
         {unknown ? Plain(unknown) : `Baselines are learned for ${count(h.series, "series", "series")} from ${count(h.events, "event")}.`}
       </Top>
-      {entity && one && <Guard key={entity + one + id}><Series entity={entity} step={one} id={id} zone={status.data.zone || "UTC"} found={[...groups, ...all].find((d) => d.entity_id === entity && d.step === one)} /></Guard>}
+      {entity && one && <Guard key={entity + one + id}><Series entity={entity} step={one} id={id} zone={status.data.zone || "UTC"} found={[...groups, ...all].find((d) => d.entity_id === entity && d.step === one)} muted={groups.some((g) => g.muted && g.members?.some((m) => m.entity_id === entity && m.step === one))} /></Guard>}
       {groups.length > 0 ? <Section title="Detected"><Detected groups={groups} entity={entity} step={one} id={id} /></Section>
         : !unknown && <Empty title="No anomalies detected">{h.tests === 0 ? "The analyzer is still learning: it compares each series with its own history." : "Series that deviate from their own history appear here. More bits mean a rarer deviation."}</Empty>}
+      <Guard><Mutes /></Guard>
       {rows.length > 0 && (
         <Section title="The last 12 hours" aside={<div class="scale desk">{["normal", "5 bits", "7.5", "10: 1 in 1,000", "15", "20: 1 in a million"].map((t, i) => <span><i class={`b${i}`} />{t}</span>)}</div>}>
           {all.length === 1000 && <p class="soft">Only the newest 1,000 anomalies are drawn.</p>}
@@ -68,17 +70,25 @@ function Detected({ groups, entity, step: chosen, id }: { groups: DeviationGroup
   return <>
     <ul class="rows detected">{groups.slice(0, all ? undefined : few).map((d) => (
       <li class="two" key={d.id} data-id={d.id}><a class="cut" href={anomalyPage(d.entity_id, d.step, d.id)} aria-current={id ? d.id === id : d.entity_id === entity && d.step === chosen}>{d.entity_id}, {d.step}</a><Bits of={d.bits} />
-        <p class="soft whole">{Plain(d.why?.[0] ?? d.channel)}. {Plain(list(d.open ? "open" : "ended", `detected ${hm(d.first)}`, d.count > 1 && `${count(d.count, "alarm")} with the same cause`))}.</p></li>))}</ul>
+        <p class="soft whole">{Plain(d.why?.[0] ?? d.channel)}. {Plain(list(d.muted ? "muted" : d.open ? "open" : "ended", `detected ${hm(d.first)}`, d.count > 1 && `${count(d.count, "alarm")} with the same cause`))}.</p><Others of={d} /></li>))}</ul>
     {!all && groups.length > few && <p class="more"><button class="btn small" onClick={() => showAll(true)}>Show {groups.length - few} more</button></p>}
   </>;
 }
 
-function Series({ entity, step: s, id, zone, found }: { entity: string; step: string; id?: string; zone: string; found?: Deviation }) {
+/** Others links to each further entity of a group, whose own chart shows its own cases. */
+export function Others({ of }: { of: DeviationGroup }) {
+  const [all, showAll] = useState(false), others = of.members?.slice(1) ?? [], few = 20;
+  if (!others.length) return null;
+  return <p class="soft whole wraps">Also in {others.slice(0, all ? undefined : few).map((m, i) => <>{i > 0 && ", "}<a class="in-text" href={anomalyPage(m.entity_id, m.step, m.id)}>{m.entity_id}</a>{m.overdue > 0 && ` (${m.overdue} overdue)`}</>)}
+    {!all && others.length > few && <> <button class="btn small" onClick={() => showAll(true)}>Show {others.length - few} more</button></>}</p>;
+}
+
+function Series({ entity, step: s, id, zone, found, muted }: { entity: string; step: string; id?: string; zone: string; found?: Deviation; muted: boolean }) {
   const path = `/v1/entropy/series/${encodeURIComponent(entity)}/${encodeURIComponent(s)}`;
   const { data: x, error } = useData<EntropySeries>(address(path, { optional: true, timeline: true, deviation: id }), 60_000), t = x?.timeline, d = t?.deviation ?? found;
   const spread = (x?.buckets?.length ?? 0) > 0 && (!t || (t.shows === "durations" && t.open && x?.open)), examples = (t ? d?.examples : x?.examples) ?? [];
   return (
-    <section class="ruled anomaly"><header><h2 class="wraps">{entity}, {s}</h2>{d && <span><Bits of={d.bits} /> <span class="soft">bits: {d.bits < 40 ? `once in ${odds(d.bits)} windows by chance` : "never by chance"}</span></span>}</header>
+    <section class="ruled anomaly"><header><h2 class="wraps">{entity}, {s}{muted && <span class="soft"> (muted)</span>}</h2>{d && <span><Bits of={d.bits} /> <span class="soft">bits: {d.bits < 40 ? `once in ${odds(d.bits)} windows by chance` : "never by chance"}</span></span>}</header>
       <ul class="reasons">{(d?.why ?? x?.why ?? []).map((w) => <li>{Plain(w)}</li>)}</ul>
       {error && !x ? <p class="soft">{Plain(error.message)}.</p> : !x ? <Loading /> : <>
         {t && <Timeline of={t} analyzerZone={zone} />}
@@ -89,7 +99,7 @@ function Series({ entity, step: s, id, zone, found }: { entity: string; step: st
             {!t && (x.outcomes?.length ?? 0) > 0 && <><h3>Usual outcomes</h3><ul class="shares">{x.outcomes!.slice(0, 6).map((o) => <li><span>{o.outcome}</span><i style={{ width: `${o.baseline * 100}%` }} /><span class="num soft">{(o.baseline * 100).toFixed(o.baseline < 0.1 ? 1 : 0)} %</span></li>)}</ul></>}
             {examples.length > 0 && !t?.waits?.length && <><h3>Examples</h3><p class="wraps">{examples.slice(0, 3).map((c, i) => <>{i > 0 && ", "}{jobOf(c) ? <a class="in-text" href={jobPage(jobOf(c)!)}>{caseName(c)}</a> : c}</>)}</p></>}
             {entity.startsWith("jobs:") && <p><a href={jobsPage({ name: name(entity) })}>All jobs of this name</a></p>}
-            {x.open && <>{spread && <ByHost entity={entity} />}<div class="btns more"><Do route="POST /v1/entropy/series/{entity}/{step}/adopt" run={() => attempt(() => change(`${path}/adopt`), x.channel === "silent" ? "retired" : "accepted as the new baseline")}>{x.channel === "silent" ? "Retire this source" : "Accept as the new baseline"}</Do></div></>}
+            {x.open && <>{spread && <ByHost entity={entity} />}<div class="btns more">{!muted && <Mute entity={entity} step={s} />}<Do route="POST /v1/entropy/series/{entity}/{step}/adopt" run={() => attempt(() => change(`${path}/adopt`), x.channel === "silent" ? "retired" : "accepted as the new baseline")}>{x.channel === "silent" ? "Retire this source" : "Accept as the new baseline"}</Do></div></>}
           </div>
         </div></>}
     </section>

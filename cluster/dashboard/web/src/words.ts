@@ -65,11 +65,14 @@ export const list = (...parts: (string | number | false | null | undefined)[]) =
 /** plain turns text of the API into one that begins a line: the first letter is large. */
 export const Plain = (s: string) => readable(s).replace(/^./, (first) => first.toUpperCase());
 
+/** goDuration rewrites a duration as the console shows it, such as "1 h 30 min" or "2 days", for the API. Other text is kept, for the API to judge. */
+export const goDuration = (text: string) => text.trim().replace(/([\d.]+) *(ms|min|days?|[smhdw])(?![a-z]) */g, (_, n: string, unit: string) => n + (unit === "ms" ? unit : unit[0]));
+
 /** duration reads what Go writes, as "1h2m3.5s", into ms. */
 export function duration(text: string | undefined): number {
-  const unit: Record<string, number> = { ns: 1e-6, "µs": 1e-3, us: 1e-3, ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
+  const unit: Record<string, number> = { ns: 1e-6, "µs": 1e-3, us: 1e-3, ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000, w: 604_800_000 };
   let total = 0;
-  for (const [, n, u] of (text ?? "").matchAll(/([\d.]+)(ns|µs|us|ms|s|m|h)/g)) total += +n! * unit[u!]!;
+  for (const [, n, u] of (text ?? "").matchAll(/([\d.]+)(ns|µs|us|ms|[smhdw])/g)) total += +n! * unit[u!]!;
   return total;
 }
 

@@ -5,11 +5,12 @@ import { Top } from "./frame";
 import { lasted, owner, title } from "./jobfacts";
 import { useData } from "./live";
 import { withNames } from "./names";
+import { fateOf } from "./night";
 import { Empty, Failure, Loading, Mark, Section, State } from "./parts";
 import { rebooted } from "./reasons";
 import { jobPage } from "./route";
 import { ago, count, hm, list, ms, number, Plain, size, span } from "./words";
-import { Controls, heldBy, holdersOf, Presence, reasonOf, remediesOf, runsOn, slotsOf, stateOf, stateWord } from "./workers";
+import { Controls, gpuOf, heldBy, holdersOf, Presence, reasonOf, remediesOf, runsOn, slotsOf, stateOf, stateWord } from "./workers";
 
 const recent = 50; // rows of earlier jobs
 const capability = /^(actors|console|nodes|secrets|signals|trees|entropy\.(batch|exec|here|locks|pools|reuse|time-limits))$/; // labels that every current worker has
@@ -43,7 +44,7 @@ function Load({ w }: { w: WorkerInfo }) {
   if (!l || w.state !== "alive") return <p class="soft">{w.state === "alive" ? "The worker has not reported its load yet." : "Unknown while the worker is away."}</p>;
   return (
     <dl class="facts-list"><dt>CPU</dt><dd>{Math.round(l.cpu * 100)} % busy</dd><dt>Memory</dt><dd>{size(l.memory_used_bytes)}{mem ? ` of ${size(mem)}` : ""} in use</dd><dt>Disk</dt><dd>{size(l.disk_free_bytes)} free</dd>
-      {w.devices?.map((d) => { const g = l.gpus?.find((x) => x.uuid === d.uuid); return <><dt>GPU {d.index}</dt><dd>{list(d.model, d.aside || d.fault, ...holdersOf(w, d).map(heldBy), g && `${Math.round(g.busy * 100)} % busy, ${size(g.memory_used_bytes)} in use`)}</dd></>; })}
+      {w.devices?.map((d) => { const g = l.gpus?.find((x) => x.uuid === d.uuid); return <><dt>GPU {d.index}</dt><dd>{list(d.model, gpuOf(w, d)?.health, ...holdersOf(w, d).map(heldBy), g && `${Math.round(g.busy * 100)} % busy, ${size(g.memory_used_bytes)} in use`)}</dd></>; })}
       {w.last_heartbeat && <><dt>Reported</dt><dd>{ago(w.last_heartbeat)}</dd></>}</dl>
   );
 }
@@ -57,7 +58,7 @@ function FailureRate({ past }: { past?: WorkerHistory }) {
 function Outages({ history, past }: { history: History; past?: WorkerHistory }) {
   return <>
     <Presence history={history} past={past} />
-    <ul class="rows">{past?.away?.toReversed().map((a) => <li class="two"><span>{hm(a.from)}{a.reason && <span class="soft">, {rebooted(a.reason) ? "rebooted" : a.reason}</span>}</span><span class={a.to ? "soft" : "heal"}>{a.to ? span(ms(a.to) - ms(a.from)) : "still away"}</span></li>)}</ul>
+    <ul class="rows">{past?.away?.toReversed().map((a) => <li class="two"><span>{hm(a.from)}{a.reason && <span class="soft">, {rebooted(a.reason) ? "rebooted" : a.reason}</span>}</span><span class={a.to ? "soft" : "heal"}>{a.to ? span(ms(a.to) - ms(a.from)) : "still away"}</span>{a.reason !== "left" && <p class="soft whole">{fateOf(a)}</p>}</li>)}</ul>
   </>;
 }
 

@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import type { CreatedToken, Device, GPUHolder, GPULoad, History, Job, JobPage, WorkerHistory, WorkerInfo, WorkerList } from "./api.gen";
+import type { CreatedToken, Device, GPUHolder, GPULoad, GPUState, History, Job, JobPage, WorkerHistory, WorkerInfo, WorkerList } from "./api.gen";
 import { change, may, ownOnly, who } from "./api";
 import { Top } from "./frame";
 import { lostOn, owner } from "./jobfacts";
@@ -8,7 +8,7 @@ import { nameOf } from "./names";
 import { ask, attempt, Command, Dialog, Do, Empty, Failure, Guard, Loading, Mark } from "./parts";
 import { asOfLoss } from "./reasons";
 import { jobPage, useRoute, workerPage } from "./route";
-import { ago, count, hm, list, ms, number, Plain, readable, size, span } from "./words";
+import { ago, count, goDuration, hm, list, ms, number, Plain, readable, size, span } from "./words";
 
 /** stateOf is how a worker is shown: being away says more than being drained. */
 export const stateOf = (w: WorkerInfo) => (w.state === "lost" ? "away" : w.state === "left" ? "left" : w.quarantined ? "quarantined" : w.draining || w.unfit || evacuating(w) ? "draining" : "alive");
@@ -53,10 +53,10 @@ export function Controls({ w, small }: { w: WorkerInfo; small?: boolean }) {
 }
 
 function Evacuate({ w, close }: { w: WorkerInfo; close: () => void }) {
-  const [within, set] = useState("5m");
+  const [within, set] = useState("5 min");
   const send = async (e: Event) => {
     e.preventDefault();
-    if (await setMode(w, "evacuate", "evacuating", { within: within.trim() })) close();
+    if (await setMode(w, "evacuate", "evacuating", { within: goDuration(within) })) close();
   };
   return (
     <Dialog label={`Evacuate ${w.id}`} close={close}><form class="submit" onSubmit={send}><h3>Evacuate {w.id}?</h3>
@@ -81,9 +81,9 @@ export function Workers() {
   const [adding, add] = useState(false), [show, setShow] = useState<"jobs" | "teams" | "idle">("jobs");
   if (!data) return <><Top title="Workers" />{error ? <Failure error={error} /> : <Loading />}</>;
   const all = (data.workers ?? []).filter((w) => w.state !== "left" || Date.now() - ms(w.lost_at) < 86_400_000), here = all.filter((w) => w.state === "alive");
-  const gpus = all.flatMap((w) => w.devices ?? []), good = gpus.filter((d) => !d.aside && !d.fault), slots = here.reduce((n, w) => n + slotsOf(w), 0), busy = here.reduce((n, w) => n + w.running, 0);
+  const gpus = all.flatMap(gpusOf), good = gpus.filter((g) => g.state !== "lost" && g.state !== "set_aside"), slots = here.reduce((n, w) => n + slotsOf(w), 0), busy = here.reduce((n, w) => n + w.running, 0);
   const order = (w: WorkerInfo) => ({ away: 0, quarantined: 1, draining: 2, alive: w.devices?.length ? 3 : 4, left: 5 })[stateOf(w)];
-  const shown = all.filter((w) => `${w.id} ${w.hostname}`.toLowerCase().includes(wanted.toLowerCase()) && (show !== "idle" || free(w).length > 0)).sort((a, b) => order(a) - order(b) || (a.id < b.id ? -1 : 1));
+  const shown = all.filter((w) => `${w.id} ${w.hostname}`.toLowerCase().includes(wanted.toLowerCase()) && (show !== "idle" || gpusOf(w).some((g) => g.state === "idle"))).sort((a, b) => order(a) - order(b) || (a.id < b.id ? -1 : 1));
   return (
     <>
       <Top title="Workers">{number(here.length)} of {count(all.length, "worker")} connected, {number(busy)} of {count(slots, "slot")} in use.{gpus.length > 0 && ` ${good.length} of ${count(gpus.length, "GPU")} healthy.`}</Top>
@@ -93,7 +93,7 @@ export function Workers() {
         <Do route="POST /v1/tokens" run={() => add(true)}>Add a worker</Do>
       </div>
       {!all.length && <Empty title="No workers yet" command="entropy worker">A worker runs the jobs. On this network it finds the control plane by itself:</Empty>}
-      <ul class="wall">{shown.map((w) => <li key={w.id}><Guard><Host w={w} jobs={running.filter((j) => runsOn(j, w.id))} teams={show === "teams"} history={history} /></Guard></li>)}</ul>
+      <ul class="wall">{shown.map((w) => <li key={w.id}><Guard><Host w={w} jobs={running.filter((j) => runsOn(j, w.id))} teams={show === "teams"} idle={show === "idle"} history={history} /></Guard></li>)}</ul>
       {ownOnly() && all.length > 0 && <p class="soft">Only the jobs of your tenant are drawn. The GPUs and the counts of slots cover all tenants.</p>}
       {page?.next && <p class="soft">Only the newest 1,000 running jobs are drawn.</p>}
       {adding && <AddWorker close={() => add(false)} />}
@@ -101,8 +101,8 @@ export function Workers() {
   );
 }
 
-/** free returns the GPUs of a worker that no job has. */
-const free = (w: WorkerInfo) => (w.devices ?? []).filter((d) => !d.aside && !holdersOf(w, d).length);
+const gpusOf = (w: WorkerInfo) => (w.state === "left" ? [] : w.gpu_states ?? []);
+export const gpuOf = (w: WorkerInfo, d: Device) => w.gpu_states?.find((g) => g.index === d.index);
 
 /** holdersOf returns who has a GPU, and how much of it. */
 export const holdersOf = (w: WorkerInfo, d: Device) => (w.gpu_holders ?? []).filter(({ gpu }) => (gpu.uuid ? gpu.uuid === d.uuid : gpu.index === d.index));
@@ -117,7 +117,7 @@ const low = (w: WorkerInfo) => !!w.load && w.load.disk_free_bytes > 0 && w.load.
 const team = (j: Job) => (j.tenant !== "default" ? j.tenant : owner(j) || "default");
 const title = (j: Job) => j.name || j.handler || j.command?.[0] || nameOf(j);
 
-function Host({ w, jobs, teams, history }: { w: WorkerInfo; jobs: Job[]; teams: boolean; history?: History }) {
+function Host({ w, jobs, teams, idle, history }: { w: WorkerInfo; jobs: Job[]; teams: boolean; idle: boolean; history?: History }) {
   const s = stateOf(w), devices = w.devices ?? [], cpu = Number(w.resources?.cpu ?? 0), mem = Number(w.resources?.mem ?? 0);
   const groups = new Map<string, { n: number; j: Job }>();
   for (const j of jobs) {
@@ -128,7 +128,7 @@ function Host({ w, jobs, teams, history }: { w: WorkerInfo; jobs: Job[]; teams: 
     <>
       <div><h2><Mark of={s} /><a class="cut" href={workerPage(w.id)}>{w.id}</a></h2><small>{s === "away" ? <span class="heal">lost {ago(w.lost_at)}</span> : s !== "alive" ? <span class={s === "quarantined" ? "need" : "heal"}>{stateWord(w)}</span> : list(cpu && count(cpu, "CPU"), mem && size(mem))}{devices.length > 0 && <><br />{count(devices.length, "GPU")}{devices[0]?.memory_bytes ? ` of ${size(devices[0].memory_bytes)}` : ""}</>}</small></div>
       <div>
-        {devices.length > 0 && <div class="gpus">{devices.map((d) => <GPU key={d.uuid || d.index} d={d} load={w.load?.gpus?.find((g) => g.uuid === d.uuid)} has={holdersOf(w, d).map((h) => ({ h, j: jobs.find((j) => j.id === h.job_id), share: Number(h.gpu.amount) || 1 }))} away={s === "away"} teams={teams} back={() => setMode(w, "resume", "resumed", { device: String(d.index) })} />)}</div>}
+        {devices.length > 0 && <div class="gpus">{devices.filter((d) => !idle || gpuOf(w, d)?.state === "idle").map((d) => <GPU key={d.uuid || d.index} d={d} load={w.load?.gpus?.find((g) => g.uuid === d.uuid)} has={holdersOf(w, d).map((h) => ({ h, j: jobs.find((j) => j.id === h.job_id), share: Number(h.gpu.amount) || 1 }))} is={gpuOf(w, d)} teams={teams} back={() => setMode(w, "resume", "resumed", { device: String(d.index) })} />)}</div>}
         {s !== "away" && <div class="slots">{[...groups].slice(0, 12).map(([k, g]) => <a href={g.n === 1 ? jobPage(g.j.id) : workerPage(w.id)}>{k}{g.n > 1 && <span class="soft"> × {g.n}</span>}</a>)}{w.slots > w.running && <span class="free">{w.slots - w.running} of {w.slots} free</span>}</div>}
         {w.spooled > 0 && <p class="soft">{count(w.spooled, "finished result")} {w.spooled === 1 ? "is" : "are"} on its disk, and {w.spooled === 1 ? "counts" : "count"} when the host is back.</p>}
         {w.load && s !== "away" && <p class={low(w) ? "need" : "soft"}>{low(w) ? `The disk is nearly full: ${size(w.load.disk_free_bytes)} left.` : `CPU ${Math.round(w.load.cpu * 100)} % busy, ${size(w.load.memory_used_bytes)} of memory in use, ${size(w.load.disk_free_bytes)} of disk free.`}</p>}
@@ -144,11 +144,11 @@ function Host({ w, jobs, teams, history }: { w: WorkerInfo; jobs: Job[]; teams: 
   );
 }
 
-function GPU({ d, load, has, away, teams, back }: { d: Device; load?: GPULoad; has: { h: GPUHolder; j?: Job; share: number }[]; away: boolean; teams: boolean; back: () => unknown }) {
-  const gb = (d.memory_bytes ?? 0) / 1e9 || 16, why = d.aside || d.fault, left = 1 - has.reduce((n, o) => n + o.share, 0);
+function GPU({ d, load, has, is, teams, back }: { d: Device; load?: GPULoad; has: { h: GPUHolder; j?: Job; share: number }[]; is?: GPUState; teams: boolean; back: () => unknown }) {
+  const gb = (d.memory_bytes ?? 0) / 1e9 || 16, out = is && is.state !== "idle" && is.state !== "held" && is.state, left = 1 - has.reduce((n, o) => n + o.share, 0);
   return (
-    <div class="card" style={{ "--w": `${Math.min(100, (gb / 160) * 100)}%` }} title={list(`GPU ${d.index}`, d.model, why, ...has.map((o) => heldBy(o.h)))}>
-      {away ? <div class="gpu out">cut off</div> : why ? <div class="gpu out need">{d.aside ? <Do small route="POST /v1/workers/{name}/{mode}" run={back}>Resume</Do> : "faulty"}</div> : (
+    <div class="card" style={{ "--w": `${Math.min(100, (gb / 160) * 100)}%` }} title={list(`GPU ${d.index}`, d.model, is?.health !== "ok" && is?.health, ...has.map((o) => heldBy(o.h)))}>
+      {out ? <div class={`gpu out${out === "set_aside" ? " need" : ""}`}>{out.replace("_", " ")}{out === "set_aside" && d.aside && <Do small route={modeRoute} run={back}>Resume</Do>}</div> : (
         <>{has.map((o) => <div class={`gpu${has.length + +(left > 0.01) > 1 ? " half" : ""}`} style={load && has.length === 1 ? { "--used": `${(load.memory_used_bytes / (d.memory_bytes || 1)) * 100}%`, "--busy": `${load.busy * 100}%`, "--c": `var(--${load.busy < 0.3 ? "need" : "live"})` } : undefined}>{o.j ? <a class="cut" href={jobPage(o.j.id)}>{teams ? team(o.j) : title(o.j)}</a> : <b class="cut">{holderName(o.h)}</b>}{has.length === 1 && left < 0.01 && <span class="soft cut">{!o.j ? holderTerms(o.h) : teams ? title(o.j) : team(o.j)}</span>}{load && has.length === 1 && left < 0.01 && <small><span>{size(load.memory_used_bytes)}</span><span class={load.busy < 0.3 ? "need" : ""}>{Math.round(load.busy * 100)} %</span></small>}</div>)}
           {left > 0.01 && <div class={`gpu free${has.length ? " half" : ""}`}>{has.length ? `${Math.round(left * 100)} % free` : "free"}</div>}</>
       )}

@@ -88,6 +88,13 @@ export class Lab {
     await this.start();
   }
 
+  /** crash kills only one process, such as a worker's agent. Its supervisor and jobs run on. */
+  async crash(p) {
+    this.orphans.push(...descendants(p.pid));
+    p.kill("SIGKILL");
+    await once(p, "exit");
+  }
+
   /** wire opens an address for the browser that survives a restart, and that can be cut. */
   async wire() {
     this.relay = createServer((from) => {
