@@ -99,7 +99,8 @@ function Series({ entity, step: s, id, zone, found, muted }: { entity: string; s
             {!t && (x.outcomes?.length ?? 0) > 0 && <><h3>Usual outcomes</h3><ul class="shares">{x.outcomes!.slice(0, 6).map((o) => <li><span>{o.outcome}</span><i style={{ width: `${o.baseline * 100}%` }} /><span class="num soft">{(o.baseline * 100).toFixed(o.baseline < 0.1 ? 1 : 0)} %</span></li>)}</ul></>}
             {examples.length > 0 && !t?.waits?.length && <><h3>Examples</h3><p class="wraps">{examples.slice(0, 3).map((c, i) => <>{i > 0 && ", "}{jobOf(c) ? <a class="in-text" href={jobPage(jobOf(c)!)}>{caseName(c)}</a> : c}</>)}</p></>}
             {entity.startsWith("jobs:") && <p><a href={jobsPage({ name: name(entity) })}>All jobs of this name</a></p>}
-            {x.open && <>{spread && <ByHost entity={entity} />}<div class="btns more">{!muted && <Mute entity={entity} step={s} />}<Do route="POST /v1/entropy/series/{entity}/{step}/adopt" run={() => attempt(() => change(`${path}/adopt`), x.channel === "silent" ? "retired" : "accepted as the new baseline")}>{x.channel === "silent" ? "Retire this source" : "Accept as the new baseline"}</Do></div></>}
+            {x.open && spread && <ByHost entity={entity} />}
+            <div class="btns more">{(d || x.open) && !muted && <Mute entity={entity} step={s} />}{x.open && <Do route="POST /v1/entropy/series/{entity}/{step}/adopt" run={() => attempt(() => change(`${path}/adopt`), x.channel === "silent" ? "retired" : "accepted as the new baseline")}>{x.channel === "silent" ? "Retire this source" : "Accept as the new baseline"}</Do>}</div>
           </div>
         </div></>}
     </section>
