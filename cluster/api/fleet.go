@@ -24,9 +24,11 @@ func (s *Server) listWorkers(w *response, r *http.Request) error {
 		workers = []entropy.WorkerInfo{}
 	}
 	for i := range workers {
+		var states []service.GPUState
 		for _, d := range workers[i].GPUs() {
-			workers[i].GPUStates = append(workers[i].GPUStates, workers[i].GPUState(&d))
+			states = append(states, workers[i].GPUState(&d))
 		}
+		workers[i].GPUStates = states
 	}
 	return answer(w, http.StatusOK, service.WorkerList{Workers: workers})
 }

@@ -52,7 +52,7 @@ func withOutcomes(h jobs.History) jobs.History {
 				switch restart, restarted := restarts[s.ID]; {
 				case counted[s.ID], s.From.After(a.From), !lost && s.To != nil && s.To.Before(a.From): // it was not there
 				case lost && restarted:
-					a.Restarted, a.Delay, counted[s.ID] = a.Restarted+1, max(a.Delay, core.Duration(restart.Sub(*s.To))), true
+					a.Restarted, a.Delay, counted[s.ID] = a.Restarted+1, max(a.Delay, entropy.Duration(restart.Sub(*s.To))), true
 				case lost, a.To == nil:
 					a.Lost, counted[s.ID] = a.Lost+1, true
 				default:

@@ -254,6 +254,7 @@ func (f *filler) set(v reflect.Value) {
 				f.set(v.Field(i))
 			}
 		}
+		derive(v.Addr().Interface())
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
 		f.set(v.Elem())
@@ -281,6 +282,18 @@ func (f *filler) set(v reflect.Value) {
 		v.SetFloat(float64(f.n) / 2)
 	default:
 		panic("cannot fill " + v.Type().String())
+	}
+}
+
+// derive sets the fields that the server computes from the others.
+func derive(v any) {
+	switch v := v.(type) {
+	case *actions.Action:
+		v.Status = v.Describe()
+	case *entropy.WorkerInfo:
+		for i := range v.GPUStates {
+			v.GPUStates[i] = v.GPUState(&v.Devices[i])
+		}
 	}
 }
 
