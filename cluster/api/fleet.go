@@ -23,6 +23,13 @@ func (s *Server) listWorkers(w *response, r *http.Request) error {
 	if workers == nil {
 		workers = []entropy.WorkerInfo{}
 	}
+	for i := range workers {
+		var states []service.GPUState
+		for _, d := range workers[i].GPUs() {
+			states = append(states, workers[i].GPUState(&d))
+		}
+		workers[i].GPUStates = states
+	}
 	return answer(w, http.StatusOK, service.WorkerList{Workers: workers})
 }
 
