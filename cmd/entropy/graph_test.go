@@ -271,11 +271,11 @@ func TestBulkCommands(t *testing.T) {
 func TestClone(t *testing.T) {
 	b := newBench(t)
 	b.service.jobs["old"] = &entropy.Job{ID: "old", Spec: entropy.JobSpec{Name: "n", Command: []string{"run"}, Env: map[string]string{"A": "1", "B": "2"}, Priority: 7,
-		Resources: entropy.Resources{"cpu": 1000, "mem": 5000}, RetryOf: "older", Array: &entropy.ArrayMember{Of: "x"}, Image: "img"}}
+		Resources: entropy.Resources{"cpu": 1000, "mem": 5e12}, RetryOf: "older", Array: &entropy.ArrayMember{Of: "x"}, Image: "img"}}
 	if code := b.run("clone", "old", "--env", "B=3", "--cpus", "4", "--id", "new"); code != 0 || b.stdout.String() != "new\n" {
 		t.Fatal(b.stderr.String())
 	}
-	want := entropy.JobSpec{Name: "n", Command: []string{"run"}, Env: map[string]string{"A": "1", "B": "3"}, Priority: 7, Resources: entropy.Resources{"cpu": 4000, "mem": 5000}, Image: "img"}
+	want := entropy.JobSpec{Name: "n", Command: []string{"run"}, Env: map[string]string{"A": "1", "B": "3"}, Priority: 7, Resources: entropy.Resources{"cpu": 4000, "mem": 5e12}, Image: "img"}
 	if got := b.service.subs[0].Spec; !reflect.DeepEqual(got, want) {
 		t.Errorf("clone %+v\nwant  %+v", got, want)
 	}
