@@ -84,7 +84,7 @@ function Pulse() {
       {hour(Date.now())}, {zone}<br />
       {who()?.level ? `${who()!.name}, ${who()!.level}` : who()?.role}<br />
       <button class="btn small" onClick={() => { theme.set(other); draw((n) => n + 1); }}>{other === "dark" ? "Dark" : "Light"}</button>{" "}
-      <button class="btn small" onClick={signOut}>Sign out</button>
+      <button class="btn small change" onClick={signOut}>Sign out</button>
     </div>
   );
 }
