@@ -50,7 +50,7 @@ function useStream({ type, search }: Filter) {
       for await (const events of older(next, { type, search }, stop.signal)) {
         found.push(...events.map((fact) => ({ fact })));
         set(found.slice(0, most));
-        if (found.length > listed) break;
+        if (found.length > listed || !(type || search)) break; // or a user with few events would read the whole journal at each visit
       }
       setSearching(false);
       return next;
@@ -104,7 +104,7 @@ function Stream({ filter, paused, resume }: { filter: Filter; paused: boolean; r
   return (
     <>
       {news > 0 && <button class="news" onClick={() => { resume(); setOver(false); }}>{number(news)} new</button>}
-      {!shown.length && !searching && <Empty title="No events match">New ones appear here as they happen.</Empty>}
+      {!shown.length && !searching && <Empty title={filter.type || filter.search ? "No events match" : "No recent events"}>New ones appear here as they happen. A filter searches all events.</Empty>}
       <ul class="stream" onMouseEnter={() => setOver(true)} onMouseLeave={() => setOver(false)}>
         {shown.slice(0, listed).map((r) => "fact" in r ? <Line key={r.fact.seq} e={r.fact} open={open === r.fact.seq} flip={() => setOpen(open === r.fact.seq ? 0 : seq(r))} /> : <li class="heal" key={`gap${r.at}${r.gap}`}><span /><span>{hms(Date.now())}</span><span>gap</span><span>{r.gap}</span></li>)}
       </ul>
