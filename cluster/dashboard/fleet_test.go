@@ -1,6 +1,8 @@
 package dashboard_test
 
 import (
+	"os/exec"
+	"path/filepath"
 	"testing"
 
 	"github.com/entropy-fabric/entropy/internal/testing/program"
@@ -10,5 +12,9 @@ import (
 // effect once and on the row that the user read, and signing out ends the session on the control plane.
 func TestFleetInABrowser(t *testing.T) {
 	needBrowser(t)
-	visit(t, "test/fleet.mjs", "ENTROPY="+program.Entropy(t))
+	entropy := filepath.Join(sharedDir(t), "entropy") // an actor runs it, perhaps under another account
+	if out, err := exec.CommandContext(t.Context(), "install", "-m", "755", program.Entropy(t), entropy).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	visit(t, "test/fleet.mjs", "ENTROPY="+entropy)
 }
