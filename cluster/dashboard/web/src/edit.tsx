@@ -4,7 +4,7 @@ import type { EditResult, Job } from "./api.gen";
 import { change, job, may, Problem } from "./api";
 import { attempt, Dialog } from "./parts";
 import { pairs, whole, words } from "./submit";
-import { count, line } from "./words";
+import { count, goDuration, line } from "./words";
 
 const fieldsOf = ({ spec: s, array }: Job) => ({
   command: line(s.command ?? []), name: s.name ?? "", queue: s.queue ?? "", run_timeout: String(s.run_timeout ?? ""), env: "",
@@ -24,7 +24,7 @@ function request(old: Fields, next: Fields) {
     else if (key === "env") set.env = pairs(text);
     else {
       clear.push(key);
-      if (text) set[key] = key === "command" ? words(text) : text;
+      if (text) set[key] = key === "command" ? words(text) : key === "run_timeout" ? goDuration(text) : text;
     }
   }
   return { change: { set, clear }, ...limits };

@@ -7,7 +7,7 @@ import { parse } from "./json";
 import { useData } from "./live";
 import { attempt, Dialog, tell } from "./parts";
 import { go, jobPage } from "./route";
-import { count, line, Plain, size, zone } from "./words";
+import { count, goDuration, line, Plain, size, zone } from "./words";
 
 interface Submit { open: (spec?: Partial<JobSpec>, instead?: string) => void; schedule: () => void }
 export const SubmitContext = createContext<Submit>({ open() {}, schedule() {} });
@@ -141,7 +141,7 @@ export function SubmitDialog({ from, instead, cron = "", close }: { from?: Parti
     for (const [key, label, v] of [["any_of", "the alternatives", f.anyOf], ["nodes", "the hosts", f.nodes]] as const)
       if (v.trim()) s[key] = json(label, v);
       else delete s[key];
-    text("run_timeout", f.timeout);
+    text("run_timeout", goDuration(f.timeout));
     if (f.priority.trim()) s.priority = whole("the priority", f.priority);
     else delete s.priority;
     const resources: Record<string, unknown> = pairs(f.resources);
