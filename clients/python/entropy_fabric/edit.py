@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any
 from .content import upload
 from .errors import Conflict
 from .ids import new_id
-from .spec import Word, setup_of, submission
+from .keywords import Word
+from .spec import setup_of, submission
 from .transport import route
 from .values import word
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING, Any, Iterable, Mapping, Sequence, TypedDict, Union
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypedDict, Union
 
 from .values import Amount, Duration, Moment
 
@@ -23,13 +24,13 @@ class JobKeywords(TypedDict, total=False):
     id: str  # without it one is made; the same ID never makes a second job
     idempotency_key: str  # instead of an ID: it is private to the submitter, or in an actor to that job
     name: str
-    inputs: Union[Path, Iterable[Path]]  # files and directories to ship
+    inputs: Path | Iterable[Path]  # files and directories to ship
     input_trees: Sequence[Mapping[str, Any]]  # directories that are stored already, as another job's spec has them
     project: Path  # a directory to ship and run in
-    links: Union[str, Mapping[str, str]]  # "ship" or "keep" for links that leave the project, or either by path
-    setup: Union[Path, Mapping[str, Any]]  # requirements.txt, uv.lock, environment.yml, a shell command, or {"command": …, "files": […]}
-    input_from: Union[Dependency, Iterable[Dependency], Mapping[str, Dependency]]  # jobs whose artifacts are inputs, optionally by directory
-    artifacts: Union[str, Iterable[str]]  # patterns of files to keep
+    links: str | Mapping[str, str]  # "ship" or "keep" for links that leave the project, or either by path
+    setup: Path | Mapping[str, Any]  # requirements.txt, uv.lock, environment.yml, a shell command, or {"command": …, "files": […]}
+    input_from: Dependency | Iterable[Dependency] | Mapping[str, Dependency]  # jobs whose artifacts are inputs, optionally by directory
+    artifacts: str | Iterable[str]  # patterns of files to keep
     artifacts_on: str  # "always" or "success"
     env: Mapping[str, Word]
     secrets: Mapping[str, str]  # variables, by the name of a secret or as file:/path at the worker
@@ -42,8 +43,8 @@ class JobKeywords(TypedDict, total=False):
     resources: Mapping[str, Amount]
     require: Mapping[str, Word]  # labels of the worker
     any_of: Sequence[Mapping[str, Any]]
-    nodes: Union[int, str, Mapping[str, Any]]  # 4, "2-4", or a map as in a job file
-    after: Union[Dependency, Iterable[Dependency]]
+    nodes: int | str | Mapping[str, Any]  # 4, "2-4", or a map as in a job file
+    after: Dependency | Iterable[Dependency]
     hold: bool
     queue: str
     tenant: str
@@ -63,8 +64,8 @@ class JobKeywords(TypedDict, total=False):
     grace: Duration
     not_before: Moment
     not_after: Moment
-    checkpoint: Union[bool, Mapping[str, Any]]
-    disconnect: Union[str, Mapping[str, Any]]
+    checkpoint: bool | Mapping[str, Any]
+    disconnect: str | Mapping[str, Any]
     image: str
     handler: str
     payload: Any

@@ -17,7 +17,8 @@ from .ids import new_id
 from .job import Job
 from .logs import WAIT
 from .lossless import snapshot
-from .spec import Word, _words, submission
+from .keywords import Word
+from .spec import _words, submission
 from .transport import Transport, route
 from .turn import address
 from .turn_loop import FRESH, TurnLoop
