@@ -12,6 +12,8 @@ import (
 	apijobs "github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/jobref"
 	"github.com/entropy-fabric/entropy/internal/pages"
+	"github.com/entropy-fabric/entropy/internal/reruns"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // jobOperation is a cancel, hold or similar request for one job, or for a whole array.
@@ -181,9 +183,7 @@ func (s *System) countSelected(ctx context.Context, r *entropy.BulkRequest) (int
 	if err != nil || r.Verb != entropy.VerbRetry && len(r.Except) == 0 {
 		return n, err
 	}
-	if f.OmitEnv = true; len(r.Except) == 0 { // only named actors can be left out
-		f.Search += " " + apijobs.LabelKind + "="
-	}
+	f.OmitEnv = true
 	for j, err := range pages.Jobs(ctx, s.latestRuns, f) {
 		if err != nil {
 			return 0, err
@@ -208,19 +208,40 @@ func (s *System) spareNamed(ctx context.Context, r *entropy.BulkRequest, selecte
 }
 
 // selectsJob reports whether a request acts on a job that its filter matches. If not, the error is the reason to report, if any.
-// A retry brings back only the actors that the filter names.
+// A retry skips the jobs that have been retried, and brings back only the actors that the filter names.
 func (s *System) selectsJob(ctx context.Context, r *entropy.BulkRequest, j *entropy.Job) (bool, error) {
 	if excepts(r, j) {
 		return false, nil
 	}
-	if r.Verb != entropy.VerbRetry || !removed(j) || r.Filter.Number != 0 {
+	if r.Verb != entropy.VerbRetry || r.Filter.Number != 0 {
 		return true, nil
+	}
+	if !removed(j) {
+		return s.isLatestRun(ctx, r, j)
 	}
 	if latest, err := s.checkLatest(ctx, j); !latest || r.Filter.NamesActors() {
 		return latest, err
 	}
 	return false, entropy.Errorf(entropy.CodeConflict, "actor %q was not brought back; select it by name, or by the label %s=%s",
 		j.Spec.Named, apijobs.LabelKind, j.Spec.Named.Kind)
+}
+
+// isLatestRun reports whether no retry has replaced a job, except the one that this request has made before it was repeated.
+func (s *System) isLatestRun(ctx context.Context, r *entropy.BulkRequest, j *entropy.Job) (bool, error) {
+	if j.OriginalArray() != "" || !reruns.Unsuccessful(j) { // a listing has only the latest runs of members
+		return true, nil
+	}
+	runs, err := reruns.NewIndex(s.cfg.Journal).Runs(ctx, j)
+	if err != nil || reruns.Current(runs).ID == j.ID {
+		return err == nil, err
+	}
+	if r.Operation.ID == "" {
+		return false, nil
+	}
+	c := cloning{s: s, principal: rights.Scope(core.PrincipalFrom(ctx)), op: partOf(ctx, r.Operation, j.ID), resume: r.Resume,
+		to: make(map[entropy.JobID]entropy.JobID)}
+	made, err := c.findRepeat(ctx, j)
+	return made != nil, err
 }
 
 // excepts reports whether a request leaves out a job, its array, or the array that it retries.
@@ -291,6 +312,7 @@ func (s *System) selectedLazyArrays(r *entropy.BulkRequest) (arrays []*apijobs.A
 func (s *System) countMatches(ctx context.Context, r *entropy.BulkRequest) (reply entropy.BulkReply, err error) {
 	reply.Items = []apijobs.BulkItem{}
 	if len(r.IDs) == 0 {
+		reply.At = s.cfg.Now()
 		reply.Matched, err = s.countSelected(ctx, r)
 		for _, a := range s.selectedLazyArrays(r) {
 			reply.Matched += int64(a.Unmade())

@@ -106,3 +106,23 @@ func TestAnArrayEndsWithItsLatestRuns(t *testing.T) {
 		})
 	}
 }
+
+// A retry by filter repeats only the latest run of a job, and gives the same answer when it is sent again.
+func TestABulkRetrySkipsRetriedJobs(t *testing.T) {
+	inLab(t, func(l *lab) {
+		w := l.worker("w")
+		l.all(entropy.Submission{ID: "mended", Spec: once()}, entropy.Submission{ID: "broken", Spec: once()})
+		w.end(1)
+		w.end(1)
+		l.rerun("mended")
+		w.end(0)
+		again := l.rerun("broken")
+		w.end(1)
+		r := entropy.BulkRequest{Verb: entropy.VerbRetry, Filter: entropy.JobFilter{States: []entropy.State{entropy.Failed}}, Operation: entropy.Operation{ID: "op"}}
+		for _, r.DryRun = range []bool{true, false, false} {
+			if reply, err := l.sys.Bulk(l.t.Context(), r); err != nil || reply.Matched != 1 || !r.DryRun && (reply.Items[0].ID != again || reply.Items[0].New == "") {
+				l.t.Errorf("dry run %t: %+v, %v", r.DryRun, reply, err)
+			}
+		}
+	})
+}

@@ -30,7 +30,7 @@ type BulkRequest struct {
 	Verb Verb `json:"verb"`
 	// Filter selects the jobs and must have at least one criterion. Its Limit is the number of jobs per call, and its
 	// Cursor is Next from the previous reply. If States is empty, retry selects failed and canceled jobs, and the other
-	// verbs select unfinished jobs.
+	// verbs select unfinished jobs. A retry skips the jobs that have been retried.
 	Filter JobFilter `json:"filter,omitzero"`
 	// Except lists up to MaxBatch jobs and arrays that Filter leaves out. An array includes its retries.
 	Except []core.JobID `json:"except,omitempty"`
@@ -64,6 +64,8 @@ type BulkReply struct {
 	Matched int64      `json:"matched"` // jobs acted on by this call; for a dry run, all selected jobs
 	Items   []BulkItem `json:"items"`   // one per job, except in a dry run
 	Next    string     `json:"next,omitempty"`
+	// At is when a dry run by filter began to count. As the filter's Until, it leaves out the jobs that were submitted since.
+	At time.Time `json:"at,omitzero"`
 }
 
 // BulkItem is the outcome for one job.

@@ -55,7 +55,7 @@ func (s *Server) events(w *response, r *http.Request) error {
 // searchEvents keeps the events in which every word occurs, ignoring case. An event's text includes the number and name
 // of its job. The events must be redacted already, or a search would reveal hidden values.
 func (s *Server) searchEvents(ctx context.Context, events []entropy.Event, search string) []entropy.Event {
-	words, found := strings.Fields(strings.ToLower(search)), map[entropy.JobID]*entropy.Job{}
+	words, found := strings.Fields(strings.ToLower(strings.ReplaceAll(search, `"`, " "))), map[entropy.JobID]*entropy.Job{}
 	if len(words) == 0 {
 		return events
 	}
@@ -65,13 +65,13 @@ func (s *Server) searchEvents(ctx context.Context, events []entropy.Event, searc
 	})
 }
 
-// containsWord reports whether word occurs in text. A number must not be part of a longer number, an ID or a time.
+// containsWord reports whether word occurs in text. A number must not be part of a longer number, an ID or a time, and #17 is only a job's.
 func containsWord(text, word string) bool {
-	if strings.Trim(word, "0123456789.") != "" {
+	if strings.Trim(word, "#0123456789.") != "" {
 		return strings.Contains(text, word)
 	}
 	for field := range strings.FieldsFuncSeq(strings.ReplaceAll(text, `":`, " "), func(c rune) bool { return strings.ContainsRune(" \n\",()[]{}", c) }) {
-		if field == word || strings.HasPrefix(field, word+".") {
+		if field += "."; strings.HasPrefix(field, word+".") || strings.HasPrefix(field, "#"+word+".") {
 			return true
 		}
 	}
@@ -97,11 +97,11 @@ func (s *Server) jobWords(ctx context.Context, entity string, found map[entropy.
 	}
 	if i := strings.LastIndexByte(id, '.'); i > 0 {
 		if array := find(entropy.JobID(id[:i])); array != nil && array.Array != nil {
-			return fmt.Sprint(array.Number, id[i:], " ", array.Spec.Name)
+			return fmt.Sprint("#", array.Number, id[i:], " ", array.Spec.Name)
 		}
 	}
 	if j := find(entropy.JobID(id)); j != nil {
-		return fmt.Sprint(j.Number, " ", j.Spec.Name)
+		return fmt.Sprint("#", j.Number, " ", j.Spec.Name)
 	}
 	return ""
 }

@@ -2,6 +2,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import type { Event as Fact, EventPage } from "./api.gen";
 import { address, get, Problem } from "./api";
 import { Top, useKeys } from "./frame";
+import { isNumber } from "./jobfacts";
 import { withNames } from "./names";
 import { jobPage, workerPage } from "./route";
 import { Empty, Failure } from "./parts";
@@ -82,7 +83,7 @@ function useStream({ type, search }: Filter) {
 export function Events() {
   const [type, setType] = useState(""), [text, setText] = useState(""), [search, setSearch] = useState(""), [paused, pause] = useState(false);
   useEffect(() => {
-    const timer = setTimeout(() => setSearch(text.trim()), 200);
+    const timer = setTimeout(() => setSearch(isNumber(text.trim()) ? text.trim().replace(/^#?/, "#") : text.trim()), 200); // as in the job list
     return () => clearTimeout(timer);
   }, [text]);
   useKeys({ p: { does: "pause or resume", run: () => pause(!paused) } });

@@ -19,7 +19,8 @@ export const filterOf = (query: URLSearchParams) => new URLSearchParams(fields.f
  * for a job number means only that job. In quotes, digits are text like any other. */
 export function resolved(filter: URLSearchParams) {
   const q = new URLSearchParams(filter), ago = duration(q.get("since")?.match(/^\d+[hm]$/)?.[0]), search = q.get("search");
-  const states = q.getAll("state").join().split(",").filter(Boolean), others = states.filter((s) => s !== "held");
+  const states = q.getAll("state").join().split(",").flatMap((s) => views.find(([title]) => title.toLowerCase() === s)?.[1].split(",") ?? s).filter(Boolean);
+  const others = states.filter((s) => s !== "held");
   q.delete("state");
   if (others.length) q.set("state", others.join());
   if (others.length < states.length) q.set("held", "true");

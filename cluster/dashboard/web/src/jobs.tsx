@@ -105,7 +105,7 @@ function List({ filter, searched, sort, cursor }: { filter: string; searched: st
       </p>}
       {(picked.length > 0 || all) && (
         <div class="all desk" role="status"><span>{all ? `All matching jobs are selected${flipped.size ? `, except ${count(flipped.size, "row")}` : ""}.` : `${picked.length} selected.`}</span>{(!all || flipped.size > 0) && <button class="link" onClick={() => select(true)}>Select all that match</button>}
-          <div class="btns">{Object.entries(verbs).map(([verb, v]) => <Do route="POST /v1/bulk" run={async () => (await bulk(verb, v, all ? asBody(new URLSearchParams(filter)) : picked, [...flipped])) && select(false)}>{v.does}</Do>)}<button class="btn" onClick={() => select(false)}>Select none</button></div>
+          <div class="btns">{Object.entries(verbs).map(([verb, v]) => <Do route="POST /v1/bulk" run={async () => (await bulk(verb, v, asBody(new URLSearchParams(filter)), all ? undefined : picked, all ? [...flipped] : [])) && select(false)}>{v.does}</Do>)}<button class="btn" onClick={() => select(false)}>Select none</button></div>
         </div>
       )}
     </div>
@@ -164,25 +164,34 @@ const verbs: Record<string, Verb> = {
   release: { does: "Release", done: "released", states: openStates }, cancel: { does: "Cancel", done: "canceled", states: openStates },
 };
 
-/** bulk changes the given jobs, or all that a filter selects except some, after saying how many they are. */
-const bulk = (verb: string, v: Verb, which: Job[] | JobFilter, except: string[]) => attempt(async () => {
-  const picked = Array.isArray(which) ? which : undefined, filter = Array.isArray(which) ? undefined : Object.keys(which).length ? which : { states: v.states };
-  const n = picked ? picked.reduce((sum, j) => sum + (j.array ? membersIn(j.array, v.states) || j.array.count : 1), 0) : (await change<BulkReply>("/v1/bulk", { verb, filter, except, dry_run: true })).matched;
+/** bulk changes the picked rows, or else all jobs that the filter selects except some, after saying how many they are. The row of an
+ * array stands for its members that the filter selects. Jobs that are submitted after the count are left alone. */
+const bulk = (verb: string, v: Verb, filter: JobFilter, rows: Job[] | undefined, except: string[]) => attempt(async () => {
+  const filtered = Object.keys(filter).length > 0, picked = rows?.filter((j) => !j.array || !filtered) ?? [];
+  const filters: JobFilter[] = rows?.filter((j) => j.array && filtered).map((j) => ({ ...filter, array: j.id })) ?? [filtered ? filter : { states: v.states }];
+  const whole = picked.reduce((sum, j) => sum + (j.array ? membersIn(j.array, v.states) || j.array.count : 1), 0);
+  let n = whole;
+  for (const f of filters) {
+    const counted = await change<BulkReply>("/v1/bulk", { verb, filter: f, except, dry_run: true });
+    n += counted.matched;
+    f.until ??= counted.at;
+  }
   if (!n) return tell(`None of these jobs can be ${v.done}.`, true);
-  const running = picked?.reduce((sum, j) => sum + (j.array ? membersIn(j.array, ["running"]) : +(j.state === "running")), 0), jobs = count(n, "job");
+  const running = filters.length ? undefined : picked.reduce((sum, j) => sum + (j.array ? membersIn(j.array, ["running"]) : +(j.state === "running")), 0), jobs = count(n, "job");
   const cost = running === 0 ? "None of them is running." : `${running ? `${count(running, "is", "are")} running. ` : ""}Running jobs lose their work since their last checkpoint.`;
-  const named = picked?.some((j) => j.labels?.["entropy.kind"]) || filter?.labels?.["entropy.kind"] ? " Named actors lose their state." : "";
-  if ((verb === "cancel" || n > 1) && !(await ask(`${v.does} ${jobs}?`, verb === "cancel" ? cost + named : `${jobs} will be ${v.done}.`, `${v.does} ${jobs}`, "Keep them"))) return;
+  const named = picked.some((j) => j.labels?.["entropy.kind"]) || filter.labels?.["entropy.kind"] ? " Named actors lose their state." : "";
+  if ((verb === "cancel" || n > 1) && !(await ask(`${v.does} ${jobs}?`, verb === "cancel" ? cost + named : `${jobs} will be ${v.done}.${verb === "retry" && filters.length ? " Jobs that have been retried are left out." : ""}`, `${v.does} ${jobs}`, "Keep them"))) return;
   const errors: string[] = [];
-  let cursor: string | undefined, good = 0;
-  const ids = picked?.map((j) => j.id);
-  for (let more = ids?.length !== 0; more; more = !!cursor) {
-    const r: BulkReply = await change("/v1/bulk", { verb, ...(picked ? { ids } : { filter: { ...filter, cursor }, except }) });
+  let good = 0;
+  const send = async (which: object) => {
+    const r = await change<BulkReply>("/v1/bulk", { verb, ...which });
     for (const item of r.items ?? [])
       if (item.error) errors.push(item.error.message);
       else good++;
-    cursor = r.next;
-  }
-  tell(errors.length ? `${number(good)} ${v.done}, ${number(errors.length)} not: ${errors[0]}` : `${number(picked ? n : good)} ${v.done}`, errors.length > 0);
+    return r.next;
+  };
+  if (picked.length) await send({ ids: picked.map((j) => j.id) });
+  for (const f of filters) for (let cursor = await send({ filter: f, except }); cursor;) cursor = await send({ filter: { ...f, cursor }, except });
+  tell(errors.length ? `${number(good)} ${v.done}, ${number(errors.length)} not: ${errors[0]}` : `${number(good - picked.length + whole)} ${v.done}`, errors.length > 0);
   return true;
 });

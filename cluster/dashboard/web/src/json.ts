@@ -13,8 +13,8 @@ class Exact extends Number {
   toJSON = () => JSON.rawJSON(this.source);
 }
 
-/** tooLong matches an integer of more than 15 digits, and a fraction of more than 17. */
-const tooLong = /^-?(\d{16,}$|[0.]*[1-9](\.?\d){17})/;
+/** tooLong matches a number of more than 15 digits, or with an exponent of three. */
+const tooLong = /^-?[0.]*[1-9](\.?\d){15}|e[+-]?\d{3}/i;
 
 export const parse = <T = unknown>(text: string): T => JSON.parse(text, (_, value, { source = "" }: { source?: string } = {}) =>
   (typeof value === "number" && tooLong.test(source) && String(value) !== source ? new Exact(source) : value));

@@ -168,7 +168,8 @@ const journeys = {
     await lab.run("cancel", id);
     await lab.api("/v1/jobs", { jobs: Array.from({ length: 700 }, () => ({ hold: true, spec: { name: "hay", command: ["true"] } })) });
     await open("Events");
-    for (const text of ["needle", `job. ${(await lab.api(`/v1/jobs/${id}`)).number} needle`]) {
+    const { number } = await lab.api(`/v1/jobs/${id}`);
+    for (const text of ['"needle"', `${number}`, `job. ${number} needle`]) {
       await page.getByLabel("Filter events").fill(text);
       await until(async () => assert.deepEqual(await page.locator(".stream li > :nth-child(3)").allInnerTexts(), (await lab.api(`/v1/events?entity=job:${id}`)).events.map((e) => e.event_type).reverse()));
     }

@@ -103,6 +103,25 @@ const journeys = {
     await see("4 canceled");
     assert.deepEqual((await runs("label=batch%3Db&held=true")).map((j) => j.id).sort(), ["held-b", "held-d.0", "held-d.1"]);
   },
+  async "a bulk action changes only the jobs that it has counted"() {
+    const labels = { batch: "c" };
+    await submit("part", "true", { hold: true, labels, array: { first: 0, last: 3 } });
+    await api("/v1/jobs/part.0/cancel", {});
+    await goto("jobs?label=batch%3Dc&search=part.1");
+    await page.getByLabel("Select part").check(); // the row stands for the members that the filter selects
+    await button("Cancel").click();
+    await button("Cancel 1 job").click();
+    await see("1 canceled");
+    await goto("jobs?label=batch%3Dc&state=waiting");
+    await page.getByLabel("Select part").check();
+    await button("Select all that match").click();
+    await button("Cancel").click();
+    await button("Cancel 2 jobs").waitFor();
+    await submit("latecomer", "true", { hold: true, labels });
+    await button("Cancel 2 jobs").click();
+    await see("2 canceled");
+    assert.deepEqual((await runs("label=batch%3Dc&held=true")).map((j) => j.id), ["latecomer"]);
+  },
   async "the form keeps its input, sends files of any type, and refuses what the CLI refuses"() {
     ann.excused = /^400 POST/;
     const types = { "data.csv": "text/csv", "a.json": "application/json", "b.png": "image/png", "c.py": "text/x-python", "d.bin": "" };
@@ -205,7 +224,7 @@ const journeys = {
     await shows(await fired());
   },
   async "a sweep puts the best member first, and labels it only if the name tells which that is"() {
-    const lowest = ["cross_entropy", "time_per_step", "valLoss", "ms_per_token", "brier_score"], highest = ["val_acc", "samples_per_second", "neg_log_loss", "f1"], unknown = ["width", "acc_std"];
+    const lowest = ["cross_entropy", "time_per_step", "valLoss", "ms_per_token", "brier_score"], highest = ["val_acc", "samples_per_second", "neg_log_loss", "f1"], unknown = ["width", "acc_std", "davies_bouldin_score", "survival_time", "error_reduction"];
     await submit("scores", `echo ${[...lowest, ...highest, ...unknown].map((name) => `${name}=1{}`).join(" ")}`, { array: { first: 0, last: 2 } });
     await ends("scores");
     await goto("jobs/scores");
