@@ -180,7 +180,7 @@ func (s *System) countSelected(ctx context.Context, r *entropy.BulkRequest) (int
 	if err == nil {
 		n, err = s.jobs.CountLatest(ctx, f, n)
 	}
-	if err != nil || r.Verb != entropy.VerbRetry && len(r.Except) == 0 {
+	if err != nil || r.Verb != entropy.VerbRetry && len(r.Except)+len(r.Only) == 0 {
 		return n, err
 	}
 	f.OmitEnv = true
@@ -244,12 +244,13 @@ func (s *System) isLatestRun(ctx context.Context, r *entropy.BulkRequest, j *ent
 	return made != nil, err
 }
 
-// excepts reports whether a request leaves out a job, its array, or the array that it retries.
+// excepts reports whether a request leaves out a job. Its lists can name the job, its array, or the array that it retries.
 func excepts(r *entropy.BulkRequest, j *entropy.Job) bool {
 	original := j.OriginalArray()
-	return slices.ContainsFunc(r.Except, func(id entropy.JobID) bool {
+	names := func(id entropy.JobID) bool {
 		return id == j.ID || original != "" && id == original || j.Spec.Array != nil && id == j.Spec.Array.Of
-	})
+	}
+	return slices.ContainsFunc(r.Except, names) || len(r.Only) > 0 && !slices.ContainsFunc(r.Only, names)
 }
 
 // bulkItems applies a request's verb to each job separately.

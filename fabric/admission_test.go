@@ -267,7 +267,7 @@ var otherRoutes = map[string]string{
 	"it makes no job": `attention/dismiss authority/rotate blobs/missing blobs/{sha256} uploads/{sha256} certificates directories/probe disk/uploads dlq/{id}/drop
 		entropy/mutes entropy/mutes/{id} entropy/rules/{name}/reset entropy/series/{entity}/{step}/adopt entropy/suggestions/{id}/dismiss fence ingest/dead/{id}
 		imports imports/{id} imports/{id}/finish
-		logins members/rotate-key pairing pairing/{id}/reveal pairings/confirm policy prune secrets/{name} session standby standby/join standby/report tokens
+		logins members/rotate-key pairing pairing/{id}/reveal pairings/confirm policy prune resolve secrets/{name} session standby standby/join standby/report tokens
 		tokens/{id}/change tokens/{id}/revoke tokens/{id}/rotate wait workers/{name}/remove workers/{name}/revoke workers/{name}/{mode}`,
 }
 

@@ -54,7 +54,7 @@ func TestRunsThatAreFarTooShort(t *testing.T) {
 
 // proves E-4: a job that is regularly short raises no alarm about that.
 func TestRegularShortRunsAreNormal(t *testing.T) {
-	r := stat.NewRand(2)
+	var r *stat.Rand
 	for name, empty := range map[string]func(int, time.Time) bool{
 		"at weekends":        func(_ int, at time.Time) bool { return isWeekend(at) },
 		"once a month":       func(_ int, at time.Time) bool { return at.Day() == 3 },
@@ -65,6 +65,7 @@ func TestRegularShortRunsAreNormal(t *testing.T) {
 		"every second night": func(i int, _ time.Time) bool { return i%2 == 1 },
 	} {
 		for _, every := range []time.Duration{10 * time.Minute, time.Hour, 6 * time.Hour, oneDay} {
+			r = stat.NewRand(2) // for each case, because the map's order varies
 			for _, d := range alarms(feed(New(Config{}), backups(r, int(min(400, 60*oneDay/every)+60*oneDay/every), every, empty))) {
 				if d.Channel == Run && d.Direction == "faster" {
 					t.Errorf("%s, every %v: %s", name, every, d.Why)

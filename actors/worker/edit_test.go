@@ -47,7 +47,7 @@ func (f *fabric) submitArray(array entropy.ArraySpec, spec entropy.JobSpec) (mem
 // version returns a spec that shows its version in its payload, its environment and its resources.
 func version(n int) entropy.JobSpec {
 	return entropy.JobSpec{Payload: fmt.Append(nil, n), Env: map[string]string{"V": strconv.Itoa(n)},
-		Resources: entropy.Resources{jobs.ResourceMemory: entropy.Bytes(int64(n+1) << 10)}}
+		Resources: entropy.Resources{jobs.ResourceMemory: entropy.Bytes(int64(n+1) << 20)}}
 }
 
 // proves J-14: edits race with assignments, prefetches, grants and restarts. Each attempt runs one whole version, and none

@@ -34,6 +34,8 @@ type BulkRequest struct {
 	Filter JobFilter `json:"filter,omitzero"`
 	// Except lists up to MaxBatch jobs and arrays that Filter leaves out. An array includes its retries.
 	Except []core.JobID `json:"except,omitempty"`
+	// Only, if not empty, is like Except, but lists the jobs and arrays that Filter is limited to.
+	Only []core.JobID `json:"only,omitempty"`
 	// IDs lists up to MaxBatch jobs and arrays to act on, as an alternative to Filter.
 	IDs []core.JobID `json:"ids,omitempty"`
 	// Failed lists up to MaxBatch job numbers, and restricts a retry to the failed jobs among them. Filter may then be
@@ -94,10 +96,10 @@ func (r *BulkRequest) Validate() error {
 	case !filtered && len(r.IDs) == 0:
 		return core.Errorf(core.CodeInvalid, "the request selects every job").
 			WithHint("filter by queue, state, label, name, tenant or array; to select all jobs, list every state")
-	case len(r.IDs)+len(r.Failed)+len(r.Except) > core.MaxBatch || f.Limit > core.MaxBatch:
+	case len(r.IDs)+len(r.Failed)+len(r.Except)+len(r.Only) > core.MaxBatch || f.Limit > core.MaxBatch:
 		return core.Errorf(core.CodeTooLarge, "one call acts on at most %d jobs", core.MaxBatch)
-	case len(r.Except) > 0 && len(r.IDs)+len(r.Failed) > 0:
-		return core.Errorf(core.CodeInvalid, "except is valid only when selecting jobs by a filter")
+	case len(r.Except)+len(r.Only) > 0 && len(r.IDs)+len(r.Failed) > 0:
+		return core.Errorf(core.CodeInvalid, "except and only are valid only when selecting jobs by a filter")
 	case slices.Contains(r.Failed, 0):
 		return core.Errorf(core.CodeInvalid, "job numbers start at 1")
 	case f.Limit < 0:

@@ -64,7 +64,7 @@ func (s *Server) bulk(w *response, r *http.Request) error {
 			return entropy.Errorf(entropy.CodeInvalid, "unknown state %.40q", string(state))
 		}
 	}
-	if err := cmp.Or(s.expandJobIDs(r.Context(), body.IDs), s.expandJobIDs(r.Context(), body.Except),
+	if err := cmp.Or(s.expandJobIDs(r.Context(), body.IDs), s.expandJobIDs(r.Context(), body.Except), s.expandJobIDs(r.Context(), body.Only),
 		s.ownJobs(r.Context(), body.IDs), s.ownBulk(r.Context(), &body)); err != nil {
 		return err
 	}

@@ -164,34 +164,30 @@ const verbs: Record<string, Verb> = {
   release: { does: "Release", done: "released", states: openStates }, cancel: { does: "Cancel", done: "canceled", states: openStates },
 };
 
-/** bulk changes the picked rows, or else all jobs that the filter selects except some, after saying how many they are. The row of an
- * array stands for its members that the filter selects. Jobs that are submitted after the count are left alone. */
-const bulk = (verb: string, v: Verb, filter: JobFilter, rows: Job[] | undefined, except: string[]) => attempt(async () => {
-  const filtered = Object.keys(filter).length > 0, picked = rows?.filter((j) => !j.array || !filtered) ?? [];
-  const filters: JobFilter[] = rows?.filter((j) => j.array && filtered).map((j) => ({ ...filter, array: j.id })) ?? [filtered ? filter : { states: v.states }];
-  const whole = picked.reduce((sum, j) => sum + (j.array ? membersIn(j.array, v.states) || j.array.count : 1), 0);
-  let n = whole;
-  for (const f of filters) {
-    const counted = await change<BulkReply>("/v1/bulk", { verb, filter: f, except, dry_run: true });
-    n += counted.matched;
-    f.until ??= counted.at;
-  }
-  if (!n) return tell(`None of these jobs can be ${v.done}.`, true);
-  const running = filters.length ? undefined : picked.reduce((sum, j) => sum + (j.array ? membersIn(j.array, ["running"]) : +(j.state === "running")), 0), jobs = count(n, "job");
-  const cost = running === 0 ? "None of them is running." : `${running ? `${count(running, "is", "are")} running. ` : ""}Running jobs lose their work since their last checkpoint.`;
-  const named = picked.some((j) => j.labels?.["entropy.kind"]) || filter.labels?.["entropy.kind"] ? " Named actors lose their state." : "";
-  if ((verb === "cancel" || n > 1) && !(await ask(`${v.does} ${jobs}?`, verb === "cancel" ? cost + named : `${jobs} will be ${v.done}.${verb === "retry" && filters.length ? " Jobs that have been retried are left out." : ""}`, `${v.does} ${jobs}`, "Keep them"))) return;
+/** bulk changes the picked rows, or else all jobs that the filter selects except some, after saying how many they are. Under a filter,
+ * picked rows only narrow that filter. Jobs that are submitted after the count are left alone. */
+const bulk = (verb: string, v: Verb, shown: JobFilter, rows: Job[] | undefined, except: string[]) => attempt(async () => {
+  const filtered = Object.keys(shown).length > 0, picked = filtered ? undefined : rows, ids = rows?.map((j) => j.id);
+  const filter: JobFilter = { ...(filtered ? shown : { states: v.states }), limit: 1000 }, request = picked ? { verb, ids } : { verb, filter, except, only: ids };
+  const counted = picked ? undefined : await change<BulkReply>("/v1/bulk", { ...request, dry_run: true });
+  const n = counted?.matched ?? picked!.reduce((sum, j) => sum + (j.array ? membersIn(j.array, v.states) || j.array.count : 1), 0);
+  const leftOut = verb === "retry" && counted ? " Jobs that have been retried are left out." : "", jobs = count(n, "job");
+  if (!n) return tell(`None of these jobs can be ${v.done}.${leftOut}`, true);
+  const running = picked?.reduce((sum, j) => sum + (j.array ? membersIn(j.array, ["running"]) : +(j.state === "running")), 0);
+  const idle = running === 0 || filter.states?.includes("running") === false;
+  const cost = idle ? "None of them is running." : `${running ? `${count(running, "is", "are")} running. ` : ""}Running jobs lose their work since their last checkpoint.`;
+  const named = picked?.some((j) => j.labels?.["entropy.kind"]) || filter.labels?.["entropy.kind"] ? " Named actors lose their state." : "";
+  if ((verb === "cancel" || n > 1) && !(await ask(`${v.does} ${jobs}?`, verb === "cancel" ? cost + named : `${jobs} will be ${v.done}.${leftOut}`, `${v.does} ${jobs}`, "Keep them"))) return;
   const errors: string[] = [];
   let good = 0;
-  const send = async (which: object) => {
-    const r = await change<BulkReply>("/v1/bulk", { verb, ...which });
+  filter.until ??= counted?.at;
+  do {
+    const r = await change<BulkReply>("/v1/bulk", request);
     for (const item of r.items ?? [])
       if (item.error) errors.push(item.error.message);
       else good++;
-    return r.next;
-  };
-  if (picked.length) await send({ ids: picked.map((j) => j.id) });
-  for (const f of filters) for (let cursor = await send({ filter: f, except }); cursor;) cursor = await send({ filter: { ...f, cursor }, except });
-  tell(errors.length ? `${number(good)} ${v.done}, ${number(errors.length)} not: ${errors[0]}` : `${number(good - picked.length + whole)} ${v.done}`, errors.length > 0);
+    filter.cursor = r.next;
+  } while (filter.cursor);
+  tell(errors.length ? `${number(good)} ${v.done}, ${number(errors.length)} not: ${errors[0]}` : `${number(picked ? n : good)} ${v.done}`, errors.length > 0);
   return true;
 });

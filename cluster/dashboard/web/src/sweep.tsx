@@ -11,18 +11,18 @@ import { go, here, jobPage, useRoute } from "./route";
 import { brief, cell, maxSorted, Scatter } from "./scatter";
 import { duration, number, span } from "./words";
 
-const lowIsGood = /\b(\w*loss(es)?|err(or)?s?|r?msl?e|m(ed)?ae|s?mape|nll|cross ?entropy|b?ce|kld?|divergence|ppl|perplexity|bp[bc]|[cw]er|fid|[ab]ic|brier|regret|cost|residuals?|latency|(run|wall)time|elapsed)\b/;
-const highIsGood = /\b(acc|accuracy|precision|recall|f1|auc|auroc|r2|map|m?iou|dice|bleu|rouge\w?|psnr|ssim|ndcg|mrr|mcc|reward|likelihood|throughput|speedup|[fqt]ps)\b/;
-// A score, a time or a duration can point either way, as davies_bouldin_score and survival_time do. It counts only beside these words.
-const neutral = /\b(mean|avg|median|best|final|total|train(ing)?|val(id|idation)?|test|eval|cv|oob|fit|predict|inference|run|wall|step|epoch|cpu|gpu|ms|s|sec(ond)?s?|\d+)\b/g;
+const lowIsGood = /\b(\w*loss(es)?|err(or)?s?|r?msl?e|m(ed)?ae|s?mape|nll|cross ?entropy|b?ce|kld?|divergence|ppl|perplexity|bp[bc]|[cw]er|fid|[ab]ic|brier|regret|cost|residuals?|latency|(run|wall)time|elapsed)$/;
+const highIsGood = /\b(acc|accuracy|precision|recall|f1|auc|auroc|r2|map|m?iou|dice|bleu|rouge\w?|psnr|ssim|ndcg|mrr|mcc|reward|likelihood|throughput|speedup|[fqt]ps)$/;
+// The last word of a name decides, apart from these. A score or a time must stand alone: davies_bouldin_score and survival_time point the other way.
+const neutral = /\b(mean|avg|median|best|final|total|train(ing)?|val(id|idation)?|test|eval|cv|oob|fit|predict|inference|run|wall|step|epoch|cpu|gpu|macro|micro|weighted|top\d*|at|p\d+|ms|s|sec(ond)?s?|\d+)\b/g;
 const timeUnit = /\b(s|ms|sec(ond)?s?|minutes?|hours?)\b/;
 
 /** bestFirst is the order that puts a number's best value first, or undefined if its name does not tell. */
 function bestFirst(name: string) {
   const words = name.replace(/([a-z])([A-Z])/g, "$1 $2").toLowerCase().replace(/\/(s|sec)$/, " per s").replace(/[^a-z\d]+/g, " "), [what = "", per = ""] = words.split(/\bper\b/);
-  const core = what.replace(neutral, "").trim(), low = lowIsGood.test(what) || core === "time" || core === "duration";
-  const high = highIsGood.test(what), negated = /\bneg(ative)?\b.*\b(loss|error|score|likelihood)\b/.test(what); // as in scikit-learn's neg_log_loss
-  if ((low && high) || /\b(std|stdev|var|variance|reduction|improvement|gain|drop|decrease|increase|change|delta|diff|gap|to|until)\b/.test(words)) return undefined;
+  const core = what.replace(neutral, "").trim(), metric = core.replace(/ +(score|rate)$/, ""), low = lowIsGood.test(metric) || core === "time" || core === "duration";
+  const high = highIsGood.test(metric), negated = /\bneg(ative)?\b.*\b(loss|error|score|likelihood)\b/.test(what); // as in scikit-learn's neg_log_loss
+  if (/\b(std|stdev|var|variance|change|delta|diff|to|until)\b/.test(words)) return undefined;
   if (low || high) return low === negated ? `-${name}` : name;
   if (!core && /\b(ms|sec(ond)?s?)\b/.test(what)) return name;
   return core === "score" || timeUnit.test(per) ? `-${name}` : undefined;

@@ -122,6 +122,24 @@ const journeys = {
     await see("2 canceled");
     assert.deepEqual((await runs("label=batch%3Dc&held=true")).map((j) => j.id), ["latecomer"]);
   },
+  async "ticked rows are retried together, so that a dependent follows its array"() {
+    const labels = { batch: "d" }, script = 'test "$ENTROPY_JOB_ID" != first.1';
+    await submit("first", script, { labels, array: { first: 0, last: 1 } });
+    await submit("then", "true", { labels, after: [{ job: "first" }] });
+    await ends("then");
+    await goto("jobs?label=batch%3Dd&state=failed");
+    for (const name of ["first", "then"]) await page.getByLabel(`Select ${name}`).check();
+    await button("Retry").click();
+    await button("Retry 2 jobs").click();
+    await see("2 retried");
+    const { id } = (await runs("name=then")).find((j) => j.retry_of);
+    await ends(id);
+    assert.equal((await api(`/v1/jobs/${id}`)).state, "succeeded");
+    await goto("jobs?label=batch%3Dd&state=failed");
+    await page.getByLabel("Select then").check();
+    await button("Retry").click();
+    await see("None of these jobs can be retried.");
+  },
   async "the form keeps its input, sends files of any type, and refuses what the CLI refuses"() {
     ann.excused = /^400 POST/;
     const types = { "data.csv": "text/csv", "a.json": "application/json", "b.png": "image/png", "c.py": "text/x-python", "d.bin": "" };
@@ -172,7 +190,7 @@ const journeys = {
     await page.getByRole("checkbox").first().check();
     await losing("/v1/bulk", button("Retry"));
     await button("Retry").dblclick();
-    await see("1 retried");
+    await see("Jobs that have been retried are left out.");
     await counts(4);
   },
   async "a signal is sent once"() {
@@ -224,7 +242,7 @@ const journeys = {
     await shows(await fired());
   },
   async "a sweep puts the best member first, and labels it only if the name tells which that is"() {
-    const lowest = ["cross_entropy", "time_per_step", "valLoss", "ms_per_token", "brier_score"], highest = ["val_acc", "samples_per_second", "neg_log_loss", "f1"], unknown = ["width", "acc_std", "davies_bouldin_score", "survival_time", "error_reduction"];
+    const lowest = ["cross_entropy", "time_per_step", "valLoss", "ms_per_token", "brier_score"], highest = ["val_acc", "samples_per_second", "neg_log_loss", "f1"], unknown = ["width", "acc_std", "davies_bouldin_score", "survival_time", "error_reduction", "loss_scale", "error_free_rate"];
     await submit("scores", `echo ${[...lowest, ...highest, ...unknown].map((name) => `${name}=1{}`).join(" ")}`, { array: { first: 0, last: 2 } });
     await ends("scores");
     await goto("jobs/scores");
