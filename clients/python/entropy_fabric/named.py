@@ -15,9 +15,9 @@ from .content import upload
 from .errors import InvalidRequest, NotFound, OutcomeUnknown, Rejected, Unavailable, with_code
 from .ids import new_id
 from .job import Job
+from .keywords import Word
 from .logs import WAIT
 from .lossless import snapshot
-from .keywords import Word
 from .spec import _words, submission
 from .transport import Transport, route
 from .turn import address
